@@ -154,6 +154,13 @@ groups:
         annotations:
           summary: "A certificate of listener {{ $labels.listener }} on {{ $labels.instance }} expires within 14 days."
           runbook: docs/operate/runbooks.md#millracecertificateexpiring
+      - alert: MillraceHealthWarning
+        expr: millrace_health_warnings{kind!="certificate-expiring"} > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "Node {{ $labels.instance }} has a health warning: {{ $labels.kind }}."
+          runbook: docs/operate/runbooks.md#millracehealthwarning
       - alert: MillraceSeriesOmitted
         expr: millrace_series_omitted > 0
         for: 30m

@@ -223,6 +223,16 @@ tests:
       - expr: sum without (alertstate, severity) (ALERTS{alertstate="firing"})
         eval_time: 20m
         exp_samples: [{labels: '{alertname="MillraceCertificateExpiring",instance="a",job="m"}', value: 1}]
+  - name: MillraceHealthWarning
+    interval: 1m
+    input_series:
+      - {series: 'millrace_health_warnings{job="m",instance="a",kind="clock-skew"}', values: 1x60}
+      - {series: 'millrace_health_warnings{job="m",instance="b",kind="certificate-expiring"}', values: 1x60}
+    promql_expr_test:
+      - {expr: 'ALERTS{alertstate="firing"}', eval_time: 0m, exp_samples: []}
+      - expr: sum without (alertstate, severity) (ALERTS{alertstate="firing"})
+        eval_time: 20m
+        exp_samples: [{labels: '{alertname="MillraceHealthWarning",instance="a",job="m",kind="clock-skew"}', value: 1}]
   - name: MillraceSeriesOmitted
     interval: 1m
     input_series:

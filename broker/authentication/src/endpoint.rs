@@ -23,6 +23,8 @@ use crate::scope::Scope;
 use crate::validity::{self, InvalidCertificate};
 
 const NO_PANIC: &str = "no panic while locked";
+/// A file that becomes readable keeps its size and its time.
+const RETRY_SECONDS: i64 = 10;
 const RULES: &str = "ssl.principal.mapping.rules";
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -48,14 +50,28 @@ pub(crate) struct Port {
 
 pub(crate) struct Endpoint {
     pub port: Port,
+    /// The host at which other nodes reach this one, if the configuration names it.
+    peer_host: Option<String>,
     current: RwLock<Arc<Snapshot>>,
     /// The inputs of the last load, whether or not it succeeded.
     last_load: Mutex<LastLoad>,
+    /// Apart from `last_load`, which is locked while files are read.
+    reloads: Mutex<Reloads>,
+}
+
+/// What has become of the changes since the start.
+#[derive(Clone, Default)]
+pub(crate) struct Reloads {
+    pub accepted: u64,
+    /// Why the last change is not in use.
+    pub rejection: Option<String>,
+    /// A node that starts with the last change would fail, or could not join its cluster.
+    pub prevents_restart: bool,
 }
 
 struct LastLoad {
     inputs: Inputs,
-    /// When the certificate that this load rejected becomes valid, in Unix seconds.
+    /// When to repeat this load if it failed, in Unix seconds.
     retry_at: Option<i64>,
 }
 
@@ -84,7 +100,12 @@ struct Inputs {
 }
 
 impl Endpoint {
-    pub fn load(port: Port, values: &BrokerValues, caches: &Caches) -> Result<Self, SettingError> {
+    pub fn load(
+        port: Port,
+        peer_host: Option<&str>,
+        values: &BrokerValues,
+        caches: &Caches,
+    ) -> Result<Self, SettingError> {
         let last_load = Mutex::new(LastLoad { inputs: port.inputs(values), retry_at: None });
         let snapshot = port.load(values, caches)?;
         // Not an error: a dynamic config may name a newer store, and other listeners still work.
@@ -94,7 +115,12 @@ impl Endpoint {
             let listener = &port.listener;
             warn!(listener, "{problem}, so TLS handshakes fail; replace the key store");
         }
-        Ok(Endpoint { current: RwLock::new(Arc::new(snapshot)), last_load, port })
+        let (current, peer_host) = (RwLock::new(Arc::new(snapshot)), peer_host.map(str::to_owned));
+        Ok(Endpoint { port, peer_host, current, last_load, reloads: Mutex::default() })
+    }
+
+    pub fn reloads(&self) -> Reloads {
+        self.reloads.lock().expect(NO_PANIC).clone()
     }
 
     pub fn current(&self) -> Arc<Snapshot> {
@@ -108,27 +134,54 @@ impl Endpoint {
         if inputs == last.inputs && last.retry_at.is_none_or(|at| now < at) {
             return;
         }
+        let is_retry = inputs == last.inputs;
         *last = LastLoad { inputs, retry_at: None };
-        let listener = &self.port.listener;
-        match self.port.load(values, caches) {
-            Ok(snapshot) => {
-                if let Err(InvalidCertificate { problem, valid_from }) =
-                    snapshot.check_validity(Some(&self.current()), now)
-                {
-                    last.retry_at = valid_from;
-                    warn!(listener, "{problem}; the previous security configuration stays");
-                    return;
-                }
+        let (listener, mut accepted) = (&self.port.listener, self.reloads().accepted);
+        let loaded = self.port.load(values, caches);
+        let (rejection, prevents_restart) = match loaded
+            .map(|it| (self.check_successor(&it, now), it))
+        {
+            Ok((Ok(()), snapshot)) => {
                 *self.current.write().expect(NO_PANIC) = Arc::new(snapshot);
                 info!(listener, "reloaded the security configuration");
+                accepted += 1;
+                (None, false)
+            }
+            Ok((Err(InvalidCertificate { problem, valid_from }), _)) => {
+                last.retry_at = valid_from;
+                warn!(listener, "{problem}; the previous security configuration stays");
+                (Some(problem), matches!(self.port.role, Role::Peers { .. }))
             }
             Err(error) => {
-                error!(
-                    listener,
-                    "failed to reload; the previous security configuration stays: {error}"
-                );
+                last.retry_at = Some(now + RETRY_SECONDS);
+                if !is_retry {
+                    error!(
+                        listener,
+                        "failed to reload; the previous security configuration stays: {error}"
+                    );
+                }
+                // The error may quote a setting, which those who read health have no right to see.
+                (Some(format!("{} cannot be loaded, as the node's log explains", error.key)), true)
             }
-        }
+        };
+        let rejection = rejection.map(|reason| {
+            format!(
+                "listener {listener} keeps its previous security configuration, because {reason}; \
+                 correct that before the node restarts"
+            )
+        });
+        *self.reloads.lock().expect(NO_PANIC) = Reloads { accepted, rejection, prevents_restart };
+    }
+
+    /// Checks the certificates of a snapshot that is to replace the current one.
+    fn check_successor(&self, new: &Snapshot, now: i64) -> Result<(), InvalidCertificate> {
+        let current = self.current();
+        new.check_validity(Some(&current), now)?;
+        let (Role::Peers { .. }, Some(new), Some(old)) = (self.port.role, &new.tls, &current.tls)
+        else {
+            return Ok(());
+        };
+        validity::check_as_peer(&new.context, &old.context, self.peer_host.as_deref(), now)
     }
 
     /// Checks a dynamic change from `before` to `after` without applying it.
@@ -143,8 +196,7 @@ impl Endpoint {
             return Ok(());
         }
         let (old, new) = (self.current(), self.port.load(after, caches)?);
-        if let Err(InvalidCertificate { problem, .. }) =
-            new.check_validity(Some(&old), validity::now())
+        if let Err(InvalidCertificate { problem, .. }) = self.check_successor(&new, validity::now())
         {
             warn!(listener, "rejected a dynamic config: {problem}");
             return Err(SettingError::new(&format!("listener {listener}"), problem));

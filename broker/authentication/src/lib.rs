@@ -31,3 +31,4 @@ pub use sasl::scram::{Account, Credential, Hash, Lookup};
 pub use sasl::{Login, random_text};
 pub use tls::{Authority, SettingError};
 pub use token_issuer::TokenIssuer;
+pub use validity::period;

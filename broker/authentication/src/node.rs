@@ -17,8 +17,10 @@ use crate::endpoint::{Endpoint, Port, Role};
 use crate::listener::ListenerAuthenticator;
 use crate::mechanisms::Caches;
 use crate::peers::PeerSecurity;
-use crate::{Accounts, HttpSecurity};
+use crate::{Accounts, HttpSecurity, period};
 
+/// The same as in the alert `MillraceCertificateExpiring`.
+const EXPIRY_WARNING_SECONDS: i64 = 14 * 86_400;
 const HTTP_USERS: &str = "millrace.http.users";
 const PEERS_OPTIONAL: &str = "millrace.peer.security.optional";
 
@@ -45,6 +47,22 @@ pub struct CertificateExpiry {
     /// `key` or `trust`.
     pub store: &'static str,
     pub unix_seconds: i64,
+}
+
+impl CertificateExpiry {
+    /// The health warning, if one is due at `now`, in Unix seconds.
+    pub fn warning(&self, now: i64) -> Option<String> {
+        let CertificateExpiry { listener, store, unix_seconds } = self;
+        let state = match unix_seconds.saturating_sub(now) {
+            EXPIRY_WARNING_SECONDS.. => return None,
+            left @ 0.. => format!("expires in {}", period(left)),
+            left => format!("expired {} ago", period(left.saturating_neg())),
+        };
+        Some(format!(
+            "a certificate in the {store} store of listener {listener} {state}; replace the store, \
+             which needs no restart"
+        ))
+    }
 }
 
 impl NodeAuthentication {
@@ -87,8 +105,11 @@ impl NodeAuthentication {
             ..NodeAuthentication::default()
         };
         ports.retain(|port| port.protocol.is_secured() || port.role == Role::LocalClients);
+        let voter = config.quorum.voters.iter().find(|voter| voter.node_id == config.node_id);
+        let advertised = config.quorum.peer_advertised.as_ref().filter(|it| !it.is_wildcard());
+        let host = voter.map(|it| &*it.address.host).or(advertised.map(|it| &*it.host));
         for port in ports {
-            node.endpoints.push(Arc::new(Endpoint::load(port, values, &node.caches)?));
+            node.endpoints.push(Arc::new(Endpoint::load(port, host, values, &node.caches)?));
         }
         node.warn_about_open_peer_port(values);
         Ok(node)
@@ -125,6 +146,26 @@ impl NodeAuthentication {
             .iter()
             .for_each(|endpoint| endpoint.refresh(values, &self.caches, now_ms / 1000));
         self.caches.key_sources.refresh(now_ms);
+    }
+
+    /// The listeners whose last change is not in use, each with the reason.
+    pub fn rejected_reloads(&self) -> impl Iterator<Item = (String, String)> {
+        self.endpoints
+            .iter()
+            .filter_map(|it| Some((it.port.listener.clone(), it.reloads().rejection?)))
+    }
+
+    /// How often the peer port has been reloaded; `None` if it is not secured.
+    pub fn peer_reloads(&self) -> Option<u64> {
+        self.peer_endpoint().map(|endpoint| endpoint.reloads().accepted)
+    }
+
+    /// Why the node could not start, or not join its cluster, with the files as they are now. Blocks.
+    pub fn restart_obstacle(&self, values: &BrokerValues, now_ms: i64) -> Option<String> {
+        self.endpoints.iter().find_map(|endpoint| {
+            endpoint.refresh(values, &self.caches, now_ms / 1000);
+            Some(endpoint.reloads()).filter(|it| it.prevents_restart)?.rejection
+        })
     }
 
     /// Checks that a dynamic change from `before` to `after` would load. Blocks.

@@ -1,6 +1,7 @@
-//! Checks the validity period of the certificates that an endpoint presents.
+//! Checks the certificates that an endpoint presents, before it uses them.
 
 use tls::rustls::pki_types::UnixTime;
+use tls::rustls::{CertificateError, Error};
 use tls::{Certificate, Context};
 
 /// A certificate that clients and peers reject at present.
@@ -39,7 +40,34 @@ pub(crate) fn check(
     Err(InvalidCertificate { problem, valid_from })
 }
 
-fn period(seconds: i64) -> String {
+/// Checks that other nodes would accept the key store of `new`, assuming that they have its trust
+/// store. If `current` fails the same check, that assumption is wrong or there is nothing to lose.
+///
+/// Kafka also checks the new stores against the old ones. That would reject a CA that is replaced on
+/// all nodes at once; `broker/cluster/src/health/restart.rs` asks the real peers instead.
+pub(crate) fn check_as_peer(
+    new: &Context,
+    current: &Context,
+    host: Option<&str>,
+    now: i64,
+) -> Result<(), InvalidCertificate> {
+    let mut checks = [host, None].into_iter().filter(|it| current.verify_as_peer(*it, now).is_ok());
+    let Some(Err(error)) = checks.next().map(|it| new.verify_as_peer(it, now)) else {
+        return Ok(());
+    };
+    let reason = match error {
+        Error::InvalidCertificate(
+            CertificateError::UnknownIssuer | CertificateError::BadSignature,
+        ) => "its CA is not in the trust store".to_owned(),
+        Error::InvalidCertificate(CertificateError::Other(reason)) => reason.to_string(),
+        error => error.to_string(),
+    };
+    let problem = format!("other nodes would reject the key store's certificate: {reason}");
+    Err(InvalidCertificate { problem, valid_from: None })
+}
+
+/// A number of seconds in the largest unit of which it has at least two.
+pub fn period(seconds: i64) -> String {
     match seconds {
         ..120 => format!("{seconds} s"),
         120..7200 => format!("{} minutes", seconds / 60),
@@ -103,5 +131,14 @@ mod tests {
         assert_eq!(node.validate(&expired.values, &config(0..10).values), Ok(()));
         node.refresh(&config(0..END).values, now() * 1000);
         assert_eq!(expiry(&node), END);
+    }
+
+    #[test]
+    fn a_store_is_reported_from_two_weeks_before_it_expires() {
+        let node = NodeAuthentication::load(&config(0..END)).unwrap();
+        let warning = |days: i64| node.expiries()[0].warning(END - days * 86_400);
+        assert_eq!(warning(15), None);
+        assert!(warning(13).unwrap().contains("key store of listener SSL expires in 13 days"));
+        assert!(warning(-2).unwrap().contains("expired 2 days ago"));
     }
 }

@@ -2,7 +2,7 @@
 //!
 //! One node's metadata can be stale, so the command moves to a node that is current, confirms the
 //! metadata majority, and connects to every node that is listed as alive. It adds what the nodes
-//! report themselves.
+//! report themselves. Their warnings are printed, and do not make the command fail.
 
 use crate::cluster::POLL_INTERVAL;
 use crate::command::{Connect, Output};
@@ -211,26 +211,29 @@ fn problems_in(seen: &Observation) -> Vec<Problem> {
 
 /// One check, as `cluster health -o json` prints it.
 pub fn report(client: &mut Client) -> Result<Value> {
-    Ok(as_json(&problems_in(&observe(client)?)))
+    let seen = observe(client)?;
+    Ok(as_json(&problems_in(&seen), &seen.reported.warnings))
 }
 
-/// One check for `top`: the unreachable nodes, and one line for each problem.
+/// One check for `top`: the unreachable nodes, and one line for each problem or warning.
 pub fn warnings(client: &mut Client) -> Result<(Vec<i32>, Vec<String>), ClientError> {
     let seen = observe(client)?;
-    let messages = problems_in(&seen).into_iter().map(|problem| problem.message).collect();
+    let all = problems_in(&seen).into_iter().chain(seen.reported.warnings);
+    let messages = all.map(|problem| problem.message).collect();
     Ok((seen.unreachable, messages))
 }
 
-fn as_json(problems: &[Problem]) -> Value {
+fn as_json(problems: &[Problem], warnings: &[Problem]) -> Value {
     let problem =
         |it: &Problem| json!({"kind": it.kind, "message": it.message, "affected": it.affected});
     let problems: Vec<Value> = problems.iter().map(problem).collect();
-    json!({ "healthy": problems.is_empty(), "problems": problems })
+    let warnings: Vec<Value> = warnings.iter().map(problem).collect();
+    json!({ "healthy": problems.is_empty(), "problems": problems, "warnings": warnings })
 }
 
 fn print(seen: &Observation, problems: &[Problem], output: Output) -> Result<()> {
     if output == Output::Json {
-        let mut value = as_json(problems);
+        let mut value = as_json(problems, &seen.reported.warnings);
         if !seen.maintenance.is_empty() {
             value["maintenance"] = json!(seen.maintenance);
         }
@@ -239,6 +242,7 @@ fn print(seen: &Observation, problems: &[Problem], output: Output) -> Result<()>
     if !seen.maintenance.is_empty() {
         lines([format!("nodes in maintenance: {}", list(&seen.maintenance))])?;
     }
+    lines(seen.reported.warnings.iter().map(|it| format!("warning: {}", it.message)))?;
     if problems.is_empty() {
         let (nodes, partitions) = (seen.nodes, seen.partitions.len());
         return lines([format!("healthy (nodes: {nodes}, partitions: {partitions})")]);

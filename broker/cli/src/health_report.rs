@@ -14,10 +14,11 @@ pub struct Problem {
     pub affected: Vec<String>,
 }
 
-/// The report of `broker/cluster/src/health.rs`; empty if the broker has none.
+/// The report of `broker/cluster/src/health/report.rs`; empty if the broker has none.
 #[derive(Debug, Default)]
 pub struct HealthReport {
     pub problems: Vec<Problem>,
+    pub warnings: Vec<Problem>,
     pub stale_nodes: Vec<i32>,
     pub voters_intended: usize,
     pub voter_candidates: Vec<i32>,
@@ -36,6 +37,7 @@ impl HealthReport {
         };
         Ok(HealthReport {
             problems: items(&report["problems"]).map(problem).collect(),
+            warnings: items(&report["warnings"]).map(problem).collect(),
             stale_nodes: items(&report["stale_nodes"]).filter_map(id).collect(),
             voters_intended: report["voters_intended"].as_u64().unwrap_or_default() as usize,
             voter_candidates: items(&report["voter_candidates"]).filter_map(id).collect(),

@@ -120,6 +120,6 @@ fn messages_and_calls_keep_their_numbers() {
          220=LinkProgress 221=LinkCommit \
          222=LinkDrain 223=LinkNotices 224=LinkListing \
          240=MeasureLoad 241=DescribeBalancer 270=LeaderChanges \
-         281=NodeHealth"
+         281=NodeHealth 282=RelayHealth 283=Probe 284=RestartObstacle 285=DialBack"
     );
 }

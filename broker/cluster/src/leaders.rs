@@ -90,7 +90,10 @@ impl GroupLeaders {
             }
             match image.is_in_maintenance(image.node) {
                 true => self.transfers.leave_for_maintenance(&image, &statuses, &led),
-                false => self.transfers.prefer(&image, &led),
+                false => {
+                    self.transfers.leave_if_cut(&image, &led);
+                    self.transfers.prefer(&image, &led);
+                }
             }
             self.announcer.end_round(led).await;
         }

@@ -1,8 +1,8 @@
 //! Leadership transfers.
 //!
 //! Lives on: every shard. Leadership is transferred to a group's preferred leader, and away from a
-//! leader that is shutting down, is fenced, is in maintenance, or has a full or slow disk. Time is
-//! counted in the rounds of `leaders.rs`.
+//! leader that is shutting down, is fenced, is in maintenance, has a full or slow disk, or cannot
+//! reach another broker. Time is counted in the rounds of `leaders.rs`.
 //!
 //! A node in maintenance still votes and campaigns, because its log may be the only complete one.
 //! If it wins, it passes the group on as soon as another voter can lead.
@@ -91,6 +91,8 @@ pub struct LeadershipTransfers {
     /// For how many rounds the leader of a group that this shard follows has been fenced.
     rounds_fenced: RefCell<BTreeMap<RaftGroupId, u32>>,
     rounds_full: Cell<u32>,
+    /// The number of cuts to other brokers (`health/cuts.rs`), for the nodes that have some.
+    cuts: RefCell<BTreeMap<NodeId, usize>>,
 }
 
 impl Sharded for LeadershipTransfers {
@@ -119,6 +121,7 @@ impl LeadershipTransfers {
             rounds_in_sync: RefCell::default(),
             rounds_fenced: RefCell::default(),
             rounds_full: Cell::new(0),
+            cuts: RefCell::default(),
         });
         peers.register(&part, async |call: TransferLeadership, it: Rc<Self>| it.serve(call));
         part
@@ -179,7 +182,9 @@ impl LeadershipTransfers {
             let group = RaftGroupId(announced.group);
             let candidates = image.leaders_preferred_to(group, image.node, returns_to_first);
             let can_lead = |node: &NodeId| {
-                self.can_lead(image, announced, *node) && !self.shard.node.disk_lag.outruns(*node)
+                self.can_lead(image, announced, *node)
+                    && !self.shard.node.disk_lag.outruns(*node)
+                    && self.cuts_of(*node) <= self.cuts_of(image.node)
             };
             let Some(preferred) = candidates.into_iter().find(can_lead) else {
                 rounds.remove(&group);
@@ -204,6 +209,31 @@ impl LeadershipTransfers {
             && image.offline.count(group, node) <= image.offline.count(group, image.node)
             && image.is_live(node)
             && self.disk.has_space_to_lead(node)
+    }
+
+    /// Passes the nodes' numbers of cuts to every shard.
+    pub(crate) fn publish_cuts(self: &Rc<Self>, cuts: &BTreeMap<NodeId, usize>) {
+        for to in self.shards() {
+            let cuts = cuts.clone();
+            self.send_to(to, move |there| *there.cuts.borrow_mut() = cuts);
+        }
+    }
+
+    fn cuts_of(&self, node: NodeId) -> usize {
+        self.cuts.borrow().get(&node).copied().unwrap_or(0)
+    }
+
+    /// Transfers each group to a voter with fewer cuts, because a coordinator must reach the leaders
+    /// of all partitions. Both ends of a cut leave, which also keeps both in the ISR.
+    pub(crate) fn leave_if_cut(&self, image: &Image, led: &[LeaderAnnouncement]) {
+        let own @ 1.. = self.cuts_of(image.node) else { return };
+        for announced in led {
+            self.pass_on(image, RaftGroupId(announced.group), |node, _| {
+                self.cuts_of(node) < own
+                    && self.can_lead(image, announced, node)
+                    && !self.shard.node.disk_lag.outruns(node)
+            });
+        }
     }
 
     /// Transfers every group that another voter can lead; once per round while in maintenance.

@@ -12,7 +12,7 @@
 //! - `registration.rs`, `discovery.rs`: a node registers its identity and addresses, and is
 //!   rejected if its id belongs to another directory;
 //! - `voters.rs`: adding and removing metadata voters at run time; `quorum.rs`: their progress;
-//! - `redundancy.rs`: the intended numbers of voters and replicas; `health.rs`: the nodes' problems;
+//! - `redundancy.rs`: the intended numbers of voters and replicas; `health`: problems and warnings;
 //! - `upgrade.rs`: a format version is finalized once every node supports it;
 //! - `liveness.rs`: heartbeats; a node that is silent for `broker.session.timeout.ms` is fenced,
 //!   and unfenced when it returns;
@@ -89,7 +89,7 @@ pub use controller::{
 pub use controller::{Trigger, UnregisterError, UpgradeError, VoterChange, VoterChangeError};
 pub use controller::{regaining_partitions, unclean};
 pub use formation::ClusterFormation;
-pub use health::{Health, HealthReport};
+pub use health::{Health, HealthReport, RestartCheck};
 pub use leader_relay::LeaderRelay;
 pub use leaders::GroupLeaders;
 pub use leadership_transfers::LeadershipTransfers;

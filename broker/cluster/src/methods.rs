@@ -152,4 +152,12 @@ methods! {
     LeaderChanges = 270,
     /// A node's problems, for the health check.
     NodeHealth = 281,
+    /// The response of a third node to `NodeHealth`.
+    RelayHealth = 282,
+    /// A neighbour's time, and the nodes that it reaches.
+    Probe = 283,
+    /// Why a node must not stop.
+    RestartObstacle = 284,
+    /// Tries a new connection to the caller.
+    DialBack = 285,
 }

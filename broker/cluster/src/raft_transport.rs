@@ -18,6 +18,7 @@ use rpc::{BadMessage, Body, PeerId};
 use runtime::time::{Instant, sleep};
 
 use crate::entry_admission::EntryAdmission;
+use crate::health::Prober;
 use crate::isr_monitor::IsrTracker;
 use crate::messages::RAFT;
 use crate::metadata_writer::MetadataWriter;
@@ -156,6 +157,7 @@ pub(crate) struct PeerFailures {
     peers: Rc<Peers>,
     writer: Rc<MetadataWriter>,
     isr: Rc<IsrTracker>,
+    prober: Rc<Prober>,
 }
 
 impl PeerFailures {
@@ -164,12 +166,14 @@ impl PeerFailures {
         peers: &Rc<Peers>,
         writer: &Rc<MetadataWriter>,
         isr: &Rc<IsrTracker>,
+        prober: &Rc<Prober>,
     ) -> Rc<PeerFailures> {
         Rc::new(PeerFailures {
             raft: raft.clone(),
             peers: peers.clone(),
             writer: writer.clone(),
             isr: isr.clone(),
+            prober: prober.clone(),
         })
     }
 
@@ -178,6 +182,7 @@ impl PeerFailures {
         let node = NodeId(peer.node);
         self.raft.report_unreachable(replica_of(node));
         self.isr.note_disconnected(peer);
+        self.prober.suspect(node);
         self.writer.send_to(METADATA_SHARD, move |there| {
             let suspect_leaders =
                 |image: &mut Image| image.suspect_leaders(node, peer.shard, Instant::now());

@@ -9,7 +9,7 @@ use crate::disk_progress::DiskProgress;
 use crate::entry_admission::EntryAdmission;
 use crate::exclusion::Exclusion;
 use crate::formation::ClusterFormation;
-use crate::health::Health;
+use crate::health::{Health, Prober, RestartCheck};
 use crate::isr_monitor::IsrTracker;
 use crate::leader_announcer::LeaderAnnouncer;
 use crate::leader_relay::LeaderRelay;
@@ -61,10 +61,13 @@ pub struct ClusterShard {
     pub upgrades: Rc<FormatUpgrades>,
     /// Collects the problems of the nodes.
     pub health: Rc<Health>,
+    /// Asks a node whether it could stop and return.
+    pub restart_check: Rc<RestartCheck>,
     /// Surveys replicas for unclean elections.
     pub surveyor: Rc<Surveyor>,
     /// Handles the events of the layer below, once the wiring connects it.
     pub events: Rc<ReplicaEvents>,
+    pub(crate) prober: Rc<Prober>,
     pub(crate) liveness: Rc<Liveness>,
     pub(crate) disk_progress: Rc<DiskProgress>,
     pub(crate) exclusion: Rc<Exclusion>,
@@ -104,6 +107,7 @@ impl ClusterShard {
         let events =
             ReplicaEvents::new(shard, &peers, &writer, &quorum, &liveness, &formation, &leaders);
         let unclean = UncleanElector::new(shard, images, &peers, &writer);
+        let prober = Prober::new(replicas, &peers, &transfers);
         Rc::new(ClusterShard {
             replicas: replicas.clone(),
             leases: Leases::new(shard, &peers, &writer),
@@ -117,14 +121,16 @@ impl ClusterShard {
                 &admission,
                 &quorum,
             ),
-            peer_failures: PeerFailures::new(raft, &peers, &writer, &isr),
-            health: Health::new(shard, images, raft, &peers, &writer, &upgrades),
+            peer_failures: PeerFailures::new(raft, &peers, &writer, &isr, &prober),
+            health: Health::new(shard, images, raft, &peers, &writer, &upgrades, &prober),
+            restart_check: RestartCheck::new(replicas, &peers, &prober),
             startup: Startup::new(shard, images, raft, &peers, &writer, &registration, &upgrades),
             driver: ReassignmentDriver::new(shard, images, &peers, &writer, &unclean),
             surveyor: Surveyor::new(shard, images, &peers),
             exclusion: Exclusion::new(shard, images, raft, &peers),
             disk_progress: DiskProgress::new(replicas, &peers, &transfers),
             events,
+            prober,
             liveness,
             upgrades,
             formation,

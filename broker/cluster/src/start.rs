@@ -41,6 +41,9 @@ impl ClusterShard {
             spawn(Class::Latency, run_publish_loop(shard.clone(), writer(), self.peers.clone()));
             spawn(Class::Control, self.liveness.clone().run_heartbeat_loop());
             spawn(Class::Control, self.relay.clone().run_relay_loop());
+            shard.node.clock.distrust();
+            spawn(Class::Control, self.prober.clone().run_probe_loop());
+            spawn(Class::Background, self.restart_check.clone().run_reload_check_loop());
             let redundancy =
                 run_redundancy_loop(shard.clone(), images.clone(), raft.clone(), writer());
             spawn(Class::Background, redundancy);

@@ -5,6 +5,7 @@
 pub mod addresses;
 mod api_metrics;
 mod buckets;
+mod checked_clock;
 pub mod data_dir;
 mod descriptors;
 mod disk_lag;
@@ -30,7 +31,9 @@ mod space_plan;
 
 pub use addresses::{Addresses, ListenError, host_name};
 pub use api_metrics::{ApiMetrics, ApiStats};
+pub use authentication::period;
 pub use buckets::{HistogramBuckets, HistogramCounters};
+pub use checked_clock::CheckedClock;
 pub use data_dir::{
     DataDirError, Formation, Identity, checkpoint_path, private_dir, set_cluster_id, stream_dir,
     voter_marker_path,

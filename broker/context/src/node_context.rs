@@ -9,6 +9,7 @@ use metadata::NodeId;
 use security::QuotaBuckets;
 use server::ConnectionLimits;
 
+use crate::checked_clock::CheckedClock;
 use crate::disk_lag::DiskLag;
 use crate::drives::Drives;
 use crate::memory::{HostMemory, MemoryBudget};
@@ -30,6 +31,8 @@ pub struct NodeContext {
     pub drives: Drives,
     /// How far the writes of this node and of its peers lag.
     pub disk_lag: DiskLag,
+    /// The time by which data expires.
+    pub clock: CheckedClock,
     /// Counters of all shards.
     pub metrics: NodeMetrics,
     /// What `millrace cluster health` reports about this node.
@@ -77,6 +80,7 @@ impl NodeContext {
             connections,
             drives: Drives::new(config.data_dir.clone(), config.drives.cordoned.clone()),
             disk_lag: DiskLag::new(shards),
+            clock: CheckedClock::default(),
             quota_buckets: QuotaBuckets::default(),
             memory,
             config,

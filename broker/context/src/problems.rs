@@ -1,6 +1,7 @@
 //! Conditions of this node that need an operator, for `millrace cluster health` and the console.
+//! A node has two such lists: its problems, and its warnings, with which it counts as healthy.
 //!
-//! Shared by all shards and side threads, and written only when a condition begins or ends. Nothing
+//! Shared by all shards and side threads, and never written on the path of a request. Nothing
 //! is stored: after a restart, the part that found a condition reports it again.
 
 use std::collections::BTreeMap;
@@ -8,7 +9,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use serde::{Deserialize, Serialize};
 
-/// Further subjects are not recorded. The node is reported as unhealthy in any case.
+/// Further subjects are not recorded. The kind is reported in any case.
 const SUBJECTS_MAX: usize = 1_000;
 
 /// One line of the health report. This type is part of the peer protocol.
@@ -52,6 +53,12 @@ impl Problems {
             Some(message) => self.report(kind, subject, message),
             None => self.clear(kind, subject),
         }
+    }
+
+    /// Replaces all subjects of a kind, and their messages.
+    pub fn replace(&self, kind: &'static str, all: impl IntoIterator<Item = (String, String)>) {
+        let subjects = all.into_iter().take(SUBJECTS_MAX).collect();
+        self.lock().insert(kind, subjects);
     }
 
     /// One problem of each kind, with the message of its first subject.

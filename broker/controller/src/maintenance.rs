@@ -48,6 +48,9 @@ pub enum MaintenanceError {
          min.insync.replicas of {needed}, because {causes}"
     )]
     MinInSyncReplicas { node: i32, partition: String, needed: usize, causes: String },
+    /// The node itself has found an obstacle.
+    #[error("node {node} cannot restart safely: {reason}")]
+    Restart { node: i32, reason: String },
 }
 
 /// A list of replicas or voters would not work without nodes that may be stopped at any time.

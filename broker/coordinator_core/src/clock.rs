@@ -8,6 +8,8 @@ pub struct Clock {
     pub monotonic_ms: i64,
     /// Milliseconds since the Unix epoch.
     pub wall_ms: i64,
+    /// The wall time by which stored state expires; zero while the node's clock is not trusted.
+    pub expiry_ms: i64,
 }
 
 impl Clock {

@@ -25,7 +25,7 @@ use runtime::task::{self, Class};
 use server::MemoryPermit;
 
 use crate::coordinator::{RequestOf, ResponseOf};
-use crate::coordinator_shard::{CoordinatorShard, PendingResponse, clock};
+use crate::coordinator_shard::{CoordinatorShard, PendingResponse, monotonic_ms};
 use crate::{Coordinator, RuntimeError, image_metadata};
 
 type Handle<S> =
@@ -274,7 +274,7 @@ impl<S: Coordinator> CoordinatorRuntime<S> {
             let next =
                 self.coordinator_shards.borrow().values().filter_map(|it| it.next_deadline()).min();
             self.sleeps_until.set(next.unwrap_or(i64::MAX));
-            let now = clock().monotonic_ms;
+            let now = monotonic_ms();
             let earlier = self.earlier.notified();
             match next {
                 None => earlier.await,
@@ -285,7 +285,7 @@ impl<S: Coordinator> CoordinatorRuntime<S> {
                 // A sweep that takes longer than its period must not starve other tasks.
                 Some(_) => task::yield_now().await,
             }
-            let now = clock().monotonic_ms;
+            let now = monotonic_ms();
             for coordinator_shard in self.all() {
                 if coordinator_shard.next_deadline().is_some_and(|at| at <= now) {
                     coordinator_shard.tick(&self, now);

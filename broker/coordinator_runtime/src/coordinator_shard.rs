@@ -57,10 +57,14 @@ enum State<M> {
     Closed,
 }
 
+pub(crate) fn monotonic_ms() -> i64 {
+    (Instant::now().as_nanos() / 1_000_000) as i64
+}
+
 /// The current time, as the coordinator takes it.
-pub(crate) fn clock() -> Clock {
-    let monotonic_ms = (Instant::now().as_nanos() / 1_000_000) as i64;
-    Clock { monotonic_ms, wall_ms: runtime::time::wall_clock_ms() }
+fn clock(shard: &context::ShardContext) -> Clock {
+    let (wall_ms, expiry_ms) = (runtime::time::wall_clock_ms(), shard.node.clock.expiry_ms());
+    Clock { monotonic_ms: monotonic_ms(), wall_ms, expiry_ms }
 }
 
 /// The pending response to a submitted request.
@@ -153,7 +157,7 @@ impl<S: Coordinator> CoordinatorShard<S> {
         }
         let timeout_ms = S::commit_timeout(&runtime.shard.node.config).as_millis();
         let timeout_ms = i64::try_from(timeout_ms).unwrap_or(i64::MAX);
-        let at = clock().monotonic_ms.saturating_add(timeout_ms);
+        let at = monotonic_ms().saturating_add(timeout_ms);
         self.forget_completed();
         self.deadlines.borrow_mut().push(at, token);
         runtime.schedule_deadline(Some(at));
@@ -187,7 +191,7 @@ impl<S: Coordinator> CoordinatorShard<S> {
         runtime: &Rc<CoordinatorRuntime<S>>,
         event: EventOf<S::Machine>,
     ) {
-        self.step(runtime, |machine| machine.handle(event, clock()));
+        self.step(runtime, |machine| machine.handle(event, clock(&runtime.shard)));
     }
 
     /// Publishes a metadata change to the state machine.
@@ -200,7 +204,7 @@ impl<S: Coordinator> CoordinatorShard<S> {
         if let State::Loading(deleted) = &mut *self.state.borrow_mut() {
             deleted.extend_from_slice(&delta.deleted_topics);
         }
-        self.step(runtime, |machine| machine.on_metadata(metadata, delta, clock()));
+        self.step(runtime, |machine| machine.on_metadata(metadata, delta, clock(&runtime.shard)));
     }
 
     /// Installs the loaded state machine and starts serving.
@@ -211,7 +215,7 @@ impl<S: Coordinator> CoordinatorShard<S> {
         };
         self.state.replace(State::Ready(machine));
         self.changed.notify_waiters();
-        self.step(runtime, |machine| machine.finish_load(clock()));
+        self.step(runtime, |machine| machine.finish_load(clock(&runtime.shard)));
         let delta = MetadataDelta { is_initial: true, deleted_topics, ..MetadataDelta::default() };
         self.on_metadata(runtime, &image_metadata::view(runtime.images.current()), &delta);
     }

@@ -53,7 +53,7 @@ impl GroupCoordinator {
         let Some(base) = retention_base(classic) else {
             return Vec::new();
         };
-        let (now_ms, retention_ms) = (self.clock.wall_ms, self.settings.offsets_retention_ms);
+        let (now_ms, retention_ms) = (self.clock.expiry_ms, self.settings.offsets_retention_ms);
         let is_expired = |offset: &CommittedOffset| match (offset.expire_timestamp_ms, base) {
             (Some(expire_timestamp_ms), _) => now_ms >= expire_timestamp_ms,
             (None, Base::At(at_ms)) => now_ms.saturating_sub(at_ms) >= retention_ms,

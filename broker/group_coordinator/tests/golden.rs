@@ -40,7 +40,7 @@ const GROUP_EMPTIED: &str =
 
 fn committed(group: &str, topic: &str, commit: OffsetValue, now_ms: i64) -> Record {
     let mut coordinator = GroupCoordinator::new(Arc::default());
-    let clock = Clock { monotonic_ms: 0, wall_ms: now_ms };
+    let clock = Clock { monotonic_ms: 0, wall_ms: now_ms, expiry_ms: now_ms };
     coordinator.finish_load(clock);
     let request = Request::OffsetCommit(OffsetCommitRequest {
         group_id: group.into(),

@@ -256,3 +256,34 @@ fn health_and_describe_are_the_same_through_a_node_that_its_peers_cannot_reach()
         (through_1 == through_3 && through_3.0 == false).then_some(())
     });
 }
+
+#[test]
+fn a_cut_between_two_nodes_is_named_and_the_third_takes_over_and_may_not_stop() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let all = places(dir.path(), &[1, 2, 3]);
+    let direct = voters(&all);
+    let peers = Vec::from_iter(direct.trim().split(',').filter_map(|it| it.rsplit('@').next()));
+    let relays = Vec::from_iter(peers.iter().map(|it| Relay::to(it.parse().expect("an address"))));
+    // Each node advertises its relay, and only the node before it knows no other address.
+    let relayed =
+        |text: String, at: usize| text.replace(peers[at], &relays[at].address.to_string());
+    let _nodes = place::start_each(&all, |at| relayed(relayed(direct.clone(), at), (at + 1) % 3));
+    place::create(&all[0], "t", 3, 3);
+    wait_for_problems(&all[0], &[]);
+    let third = place::quorum_of(&all[0]).topics[0].partitions[0].leader_id.0 as usize;
+    let (from, to) = (third % 3, (third + 1) % 3);
+
+    relays[to].cut();
+    for asked in &all {
+        let warnings = place::wait_for_warnings(asked, &["cut-connections"]);
+        assert_eq!(warnings[0]["affected"], json!([format!("{} to {}", from + 1, to + 1)]));
+        wait_for_problems(asked, &[]);
+        let described = command_json(asked, &["topic", "describe", "t"]);
+        assert!((0..3).all(|at| described["partitions"][at]["leader"] == third), "{described}");
+    }
+    eventually("the third node is needed", || {
+        let status =
+            command_json(&all[0], &["cluster", "maintenance", "status", &third.to_string()]);
+        status["obstacle"].as_str()?.contains("cannot connect to node").then_some(())
+    });
+}

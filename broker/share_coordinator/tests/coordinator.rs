@@ -5,7 +5,7 @@ use std::sync::Arc;
 use coordinator_core::*;
 use share_coordinator::*;
 
-const CLOCK: Clock = Clock { monotonic_ms: 0, wall_ms: 600_000 };
+const CLOCK: Clock = Clock { monotonic_ms: 0, wall_ms: 600_000, expiry_ms: 600_000 };
 const PARTITION: PartitionKey = PartitionKey { topic_id: [1; 16], index: 2 };
 
 #[derive(Default)]

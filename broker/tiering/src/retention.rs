@@ -9,7 +9,6 @@ use config::TopicConfig;
 use local_store::log::{ActiveState, Backlog};
 use remote_log::RemoteSegment;
 use replica::{LogStartProposer, Partition};
-use runtime::time::wall_clock_ms;
 
 use crate::state::RemoteState;
 use crate::store::Store;
@@ -67,8 +66,9 @@ pub(crate) fn apply_retention(
     store: &Store,
     partition: &Partition,
     backlog: &Backlog,
+    now_ms: i64,
 ) -> Option<i64> {
-    let (now_ms, state) = (wall_clock_ms(), partition.state());
+    let state = partition.state();
     let (Some(remote), config) = (state.remote_segments(), state.config()) else { return None };
     let total = Limits { ms: config.retention_ms, bytes: config.retention_bytes, tier: Tier::Both };
     let expired = total

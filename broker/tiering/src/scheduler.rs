@@ -185,7 +185,8 @@ impl Scheduler {
     /// Checks a tiered partition that this shard leads. Returns the bytes that await their upload.
     async fn check(self: &Rc<Self>, partition: &Rc<Partition>) -> Option<u64> {
         let backlog = self.backlog(partition).await?;
-        let release_to = apply_retention(&self.log_start, &self.store, partition, &backlog);
+        let now_ms = self.shard.node.clock.expiry_ms();
+        let release_to = apply_retention(&self.log_start, &self.store, partition, &backlog, now_ms);
         let uploads = is_uploaded(partition, &self.images.current());
         let (config, end) = {
             let state = partition.state();

@@ -36,7 +36,7 @@ impl TransactionCoordinator {
     /// Makes room for a new id by expiring ids early, oldest first. An id is kept for at least
     /// `transaction.max.timeout.ms`, so that a flood of new ids cannot displace active producers.
     pub(crate) fn make_room_for(&mut self, id: &str) -> Result<(), TransactionError> {
-        let idle_since_ms = self.clock.wall_ms - i64::from(self.settings.timeout_ms_max);
+        let idle_since_ms = self.clock.expiry_ms - i64::from(self.settings.timeout_ms_max);
         let needed = self.bytes_elsewhere + id_bytes(id);
         for _ in 0..EXPIRATIONS_PER_CHECK_MAX {
             if self.table.bytes() + needed <= self.settings.shard_ids_bytes_max {
@@ -66,7 +66,7 @@ impl TransactionCoordinator {
     }
 
     fn expire_ids(&mut self) {
-        let idle_since_ms = self.clock.wall_ms - i64::from(self.settings.id_expiration_ms);
+        let idle_since_ms = self.clock.expiry_ms - i64::from(self.settings.id_expiration_ms);
         let interval_ms = self.settings.expiration_check_interval_ms;
         self.expiration_check_at = self.clock.after(interval_ms);
         for _ in 0..EXPIRATIONS_PER_CHECK_MAX {

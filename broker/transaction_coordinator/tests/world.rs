@@ -119,7 +119,8 @@ impl World {
     }
 
     fn clock(&self) -> Clock {
-        Clock { monotonic_ms: self.now_ms, wall_ms: EPOCH_MS + self.now_ms }
+        let wall_ms = EPOCH_MS + self.now_ms;
+        Clock { monotonic_ms: self.now_ms, wall_ms, expiry_ms: wall_ms }
     }
 
     fn event(&mut self, event: EventOf<TransactionCoordinator>) {

@@ -239,18 +239,20 @@ impl Compactor {
         continues: bool,
     ) -> Result<Option<Pass>, LogError> {
         let Some(log) = compacted_log(partition) else { return Ok(None) };
+        // A pass both applies delete horizons and sets them, so no time is safe to assume.
+        let Some(now_ms) = self.shard.node.clock.now_ms() else { return Ok(None) };
         let ratio = partition.state().config().min_cleanable_dirty_ratio;
         let dirty = log.dirty().await?;
         let is_due = continues || dirty.overdue || dirty.bytes as f64 >= ratio * dirty.total as f64;
         if dirty.bytes == 0 || !is_due {
             return Ok(None);
         }
-        let purge_offset = self.raise_purge_offset(partition).await;
+        let purge_offset = self.raise_purge_offset(partition, now_ms).await;
         Ok(Some(Pass { log, dirty_offsets: dirty.offsets, purge_offset }))
     }
 
     /// Asks the other replicas, and returns how far the next pass may purge.
-    async fn raise_purge_offset(&self, partition: &Partition) -> i64 {
+    async fn raise_purge_offset(&self, partition: &Partition, now_ms: i64) -> i64 {
         let (id, image) = (partition.id, self.images.current());
         let is_replicated = self.membership.has_other_replicas(id)
             || (self.membership.is_member() && image.reassignment_of(id).is_some());
@@ -265,14 +267,17 @@ impl Compactor {
             if is_replicated && absence_ms_max.is_some() {
                 purge.start_storing();
             }
-            purge.raise(compacted, peers, wall_clock_ms(), absence_ms_max)
+            purge.raise(compacted, peers, now_ms, absence_ms_max)
         })
     }
 
     async fn compact(&self, pass: &Pass) -> Result<Compacted, LogError> {
         let Pass { log, dirty_offsets, purge_offset } = pass;
         log.check()?;
-        let run = async |map_bytes| log.compact(*purge_offset, map_bytes).await;
+        let run = async |map_bytes| match self.shard.node.clock.now_ms() {
+            Some(now_ms) => log.compact(now_ms, *purge_offset, map_bytes).await,
+            None => Ok(Compacted::default()),
+        };
         let compacted = self.buffer.lend(*dirty_offsets, run).await?;
         let freed = compacted.bytes_before.saturating_sub(compacted.bytes_after);
         self.shard.metrics.compacted_bytes.add(freed);

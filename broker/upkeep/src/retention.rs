@@ -137,7 +137,8 @@ impl Retention {
     async fn advance_log_starts(&self) {
         let mut followed = Vec::new();
         for partition in self.partitions.owned() {
-            let expired = async { OnlineLog::of(&partition)?.expired().await }.await;
+            let now_ms = self.shard.node.clock.expiry_ms();
+            let expired = async { OnlineLog::of(&partition)?.expired(now_ms).await }.await;
             let expired = expired.inspect_err(|it| warn_not_deleted(&partition, it)).ok().flatten();
             if !partition.state().may_have_cold_log()
                 && (self.is_sole_replica(partition.id) || Mutant::RetentionPerReplica.is_on())
@@ -330,6 +331,22 @@ mod tests {
             upkeep.retention.advance_log_starts().await;
             let waits = upkeep.retention.retain(partition).await;
             assert!(waits, "all segments expired and are deleted after the next checkpoint");
+        });
+    }
+
+    #[test]
+    fn nothing_expires_by_a_clock_that_is_not_trusted() {
+        on_a_shard(|bench| async move {
+            let upkeep = Upkeep::new(&ClusterShard::new(&bench.shard));
+            let log = log_of(&bench.shard.partitions.owned()[0]);
+            fill(&log).await;
+            let clock = &bench.shard.shard.node.clock;
+            clock.distrust();
+            upkeep.retention.advance_log_starts().await;
+            assert_eq!(log.next_start_offset(), 0);
+            clock.confirm(context::CheckedClock::origin_ms(time::wall_clock_ms(), Instant::now()));
+            upkeep.retention.advance_log_starts().await;
+            assert_eq!(log.next_start_offset(), 40);
         });
     }
 }

@@ -45,6 +45,7 @@
  * @property {boolean} stale
  * @property {number[]} staleNodes
  * @property {{kind: string, message: string, affected: string[]}[]} problems
+ * @property {{kind: string, message: string, affected: string[]}[]} warnings
  * @property {?string[]} unmatchedMasks Null without DescribeConfigs.
  * @property {number} topics
  * @property {number} partitions

@@ -1,10 +1,12 @@
 //! Loaded keys and trusted certificates, and the rustls configurations made from them.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use rustls::client::Resumption;
+use rustls::client::danger::ServerCertVerifier;
 use rustls::crypto::CryptoProvider;
-use rustls::pki_types::CertificateDer;
+use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::server::NoServerSessionStorage;
 use rustls::server::danger::ClientCertVerifier;
 use rustls::version::{TLS12, TLS13};
@@ -90,9 +92,7 @@ impl Context {
 
     /// The configuration for opening connections.
     pub fn client(&self) -> Result<Arc<ClientConfig>, SettingError> {
-        let mut verifier = self.verifier()?;
-        let identification = self.settings.value("ssl.endpoint.identification.algorithm");
-        verifier.checks_host_name = !matches!(identification, Some("" | "none"));
+        let verifier = self.server_verifier()?;
         let mut config = ClientConfig::builder_with_provider(Arc::clone(&self.provider))
             .with_protocol_versions(&self.versions)
             .expect("each has a suite")
@@ -101,6 +101,32 @@ impl Context {
             .with_client_cert_resolver(self.keys.clone());
         config.resumption = Resumption::disabled();
         Ok(Arc::new(config))
+    }
+
+    /// Checks that a peer with these settings would accept the key store at `now`, in Unix seconds:
+    /// from a server at `host`, if that is known, and from a client, if it asks for a certificate.
+    pub fn verify_as_peer(&self, host: Option<&str>, now: i64) -> Result<(), rustls::Error> {
+        let unusable = |error: SettingError| rustls::Error::General(error.to_string());
+        let mut of_servers = self.server_verifier().map_err(unusable)?;
+        let of_clients = self.client_verifier().map_err(unusable)?;
+        let name = host.and_then(|host| ServerName::try_from(host).ok());
+        of_servers.checks_host_name &= name.is_some();
+        let name = name.unwrap_or(ServerName::from(std::net::Ipv4Addr::UNSPECIFIED));
+        let now = UnixTime::since_unix_epoch(Duration::from_secs(now.max(0) as u64));
+        for (leaf, issuers) in self.keys.0.iter().filter_map(|key| key.cert.split_first()) {
+            of_servers.verify_server_cert(leaf, issuers, &name, &[], now)?;
+            if let Some(of_clients) = &of_clients {
+                of_clients.verify_client_cert(leaf, issuers, now)?;
+            }
+        }
+        Ok(())
+    }
+
+    fn server_verifier(&self) -> Result<Verifier, SettingError> {
+        let mut verifier = self.verifier()?;
+        let identification = self.settings.value("ssl.endpoint.identification.algorithm");
+        verifier.checks_host_name = !matches!(identification, Some("" | "none"));
+        Ok(verifier)
     }
 
     /// Without a trust store the host's certificates are trusted, as the JVM's are in Kafka.

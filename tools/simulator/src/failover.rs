@@ -4,6 +4,7 @@
 //! holds connections to all replicas, so the times contain no timeout of a client.
 
 mod sick_disks;
+mod warnings;
 
 use crate::batches::{of_size, send_once};
 use crate::shared::topic_name;

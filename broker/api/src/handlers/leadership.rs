@@ -29,6 +29,7 @@ impl From<MaintenanceError> for ApiError {
             MaintenanceError::FormatVersion => ErrorCode::UnsupportedVersion,
             MaintenanceError::MetadataMajority { .. }
             | MaintenanceError::PartitionMajority { .. }
+            | MaintenanceError::Restart { .. }
             | MaintenanceError::MinInSyncReplicas { .. } => ErrorCode::PolicyViolation,
         };
         ApiError::new(code, error.to_string())
@@ -78,8 +79,9 @@ async fn entries(ctx: &RequestContext, name: &str) -> Outcome<Vec<Entry>> {
             if !image.nodes.contains_key(&node) {
                 return Err(MaintenanceError::Unknown { node: node.0 }.into());
             }
+            let own_obstacle = cluster.restart_obstacle(node).await;
             let (quorum, image) = (metadata_voters(&cluster).await?, cluster.image());
-            Ok(compute(move || status(&image, &quorum, node)).await)
+            Ok(compute(move || status(&image, &quorum, node, own_obstacle)).await)
         }
     }
 }
@@ -101,7 +103,12 @@ fn pins(image: &Image) -> Vec<Entry> {
     image.pinned_topics().map(|it| entry(&it.name, it.config.leader_racks.join(","))).collect()
 }
 
-fn status(image: &Image, quorum: &MetadataVoters, node: NodeId) -> Vec<Entry> {
+fn status(
+    image: &Image,
+    quorum: &MetadataVoters,
+    node: NodeId,
+    own_obstacle: Option<MaintenanceError>,
+) -> Vec<Entry> {
     let status = MaintenanceStatus::of(image, quorum, node);
     let mut entries = vec![
         entry(keys::MAINTENANCE, image.is_in_maintenance(node)),
@@ -109,7 +116,8 @@ fn status(image: &Image, quorum: &MetadataVoters, node: NodeId) -> Vec<Entry> {
         entry(keys::LEADS_METADATA, status.leads_metadata),
         entry(keys::NEEDED_BY_QUORUM, status.is_needed_by_quorum),
     ];
-    entries.extend(status.obstacle.map(|obstacle| entry(keys::OBSTACLE, obstacle)));
+    entries
+        .extend(status.obstacle.or(own_obstacle).map(|obstacle| entry(keys::OBSTACLE, obstacle)));
     let intolerant = status.intolerant_partitions.into_iter();
     entries.extend(intolerant.map(|name| entry(keys::INTOLERANT_PARTITION, name)));
     entries
@@ -141,6 +149,11 @@ async fn perform(
     let given = requested.configs.iter().take(3).map(|it| (it.name.as_str(), it.value.as_deref()));
     match given.collect::<Vec<_>>()[..] {
         [(keys::MAINTENANCE, Some("true"))] => {
+            if !cluster.image().is_in_maintenance(node)
+                && let Some(obstacle) = cluster.restart_obstacle(node).await
+            {
+                return Err(obstacle.into());
+            }
             let quorum = metadata_voters(&cluster).await?;
             commit(&cluster, validate_only, move |it| enable_maintenance(it, &quorum, node)).await
         }

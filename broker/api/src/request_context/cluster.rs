@@ -3,9 +3,9 @@
 use std::rc::Rc;
 use std::sync::Arc;
 
-use cluster::{Change, ChangeError, QuorumReport};
+use cluster::{Change, ChangeError, MaintenanceError, QuorumReport};
 use context::Sharded;
-use metadata::{Image, METADATA_SHARD};
+use metadata::{Image, METADATA_SHARD, NodeId};
 use security::{Operation, Resource, ResourceType, SecurityImage, SecurityRecord};
 
 use super::{Authorized, CommitError, Denied, RequestContext};
@@ -80,6 +80,15 @@ impl Cluster<'_> {
         let describe =
             |there: Rc<ApiShard>| async move { there.cluster.quorum.describe_quorum().await };
         self.0.shard.on(METADATA_SHARD, describe).await
+    }
+
+    /// Why a node must not stop, by its own account.
+    pub async fn restart_obstacle(&self, node: NodeId) -> Option<MaintenanceError> {
+        let ask = move |there: Rc<ApiShard>| async move {
+            there.cluster.restart_check.obstacle(node).await
+        };
+        let reason = self.0.shard.on(METADATA_SHARD, ask).await?;
+        Some(MaintenanceError::Restart { node: node.0, reason })
     }
 
     /// Runs `decide` against the latest image and commits its records.

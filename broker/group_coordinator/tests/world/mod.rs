@@ -56,7 +56,8 @@ impl World {
     }
 
     pub fn clock(&self) -> Clock {
-        Clock { monotonic_ms: self.now_ms, wall_ms: EPOCH_MS + self.now_ms }
+        let wall_ms = EPOCH_MS + self.now_ms;
+        Clock { monotonic_ms: self.now_ms, wall_ms, expiry_ms: wall_ms }
     }
 
     pub fn request(&mut self, request: Request) -> RequestToken {

@@ -8,7 +8,7 @@ use cluster::Change;
 use metadata::{FormatVersion, Image, MetadataRecord};
 use runtime::sync::oneshot;
 use runtime::task::{self, Class};
-use runtime::time::{sleep, timeout, wall_clock_ms};
+use runtime::time::{sleep, timeout};
 use security::SecurityRecord;
 
 use super::shard::Shard;
@@ -74,8 +74,8 @@ async fn create_bootstrap_users(shard: &Shard) {
 }
 
 async fn run_token_expiry_loop(shard: Rc<Shard>) {
-    let expired = |image: &Image| {
-        let (tokens, now_ms) = (image.security().tokens().iter(), wall_clock_ms());
+    let expired_at = |image: &Image, now_ms| {
+        let tokens = image.security().tokens().iter();
         let expired = tokens.filter(|token| token.is_expired(now_ms)).take(REMOVALS_MAX);
         let removals = expired.map(|token| SecurityRecord::RemoveToken { id: token.id.clone() });
         let records: Vec<_> = removals.map(MetadataRecord::Security).collect();
@@ -83,6 +83,8 @@ async fn run_token_expiry_loop(shard: Rc<Shard>) {
     };
     loop {
         sleep(shard.node.config.access.token_sweep_interval).await;
+        let now_ms = shard.node.clock.expiry_ms();
+        let expired = move |image: &Image| expired_at(image, now_ms);
         if expired(&shard.image()).response > 0
             && let Ok(count @ 1..) = shard.cluster.metadata_writer.change_metadata(expired).await
         {

@@ -104,7 +104,7 @@ pub(super) fn start_refreshing(shard: &Rc<Shard>) {
     });
 }
 
-/// Applies the current files and dynamic configs.
+/// Applies the current files and dynamic configs, and updates the warnings about them.
 pub(super) async fn refresh(shard: &Shard) {
     if !shard.node.authentication().has_endpoints() {
         return;
@@ -112,4 +112,10 @@ pub(super) async fn refresh(shard: &Shard) {
     let (node, values) = (Arc::clone(&shard.node), Arc::clone(shard.image().defaults()));
     let now_ms = wall_clock_ms();
     blocking(move || node.authentication().refresh(&values, now_ms)).await;
+    let (authentication, warnings) = (shard.node.authentication(), &shard.node.warnings);
+    warnings.replace("reload-rejected", authentication.rejected_reloads());
+    let expiring = authentication.expiries().into_iter().filter_map(|it| {
+        Some((format!("{} {} store", it.listener, it.store), it.warning(now_ms / 1000)?))
+    });
+    warnings.replace("certificate-expiring", expiring);
 }

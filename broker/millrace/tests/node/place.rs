@@ -113,8 +113,17 @@ pub fn command_json(asked: &Place, args: &[&str]) -> serde_json::Value {
 
 /// Waits until `millrace cluster health` reports exactly these kinds of problem through a node.
 pub fn wait_for_problems(asked: &Place, expected: &[&str]) -> serde_json::Value {
-    eventually(&format!("the problems are {expected:?}"), || {
-        let problems = command_json(asked, &["cluster", "health"])["problems"].take();
+    wait_for_findings(asked, "problems", expected)
+}
+
+/// The same for warnings.
+pub fn wait_for_warnings(asked: &Place, expected: &[&str]) -> serde_json::Value {
+    wait_for_findings(asked, "warnings", expected)
+}
+
+fn wait_for_findings(asked: &Place, list: &str, expected: &[&str]) -> serde_json::Value {
+    eventually(&format!("the {list} are {expected:?}"), || {
+        let problems = command_json(asked, &["cluster", "health"])[list].take();
         let kinds = problems.as_array()?.iter().filter_map(|problem| problem["kind"].as_str());
         kinds.eq(expected.iter().copied()).then(|| problems.clone())
     })
@@ -128,10 +137,16 @@ pub fn sentence(output: Output) -> String {
 }
 
 pub fn start_all(places: &[Place], quorum: &str) -> Vec<Node> {
+    start_each(places, |_| quorum.to_owned())
+}
+
+/// Starts the nodes together, each with the settings for its index.
+pub fn start_each(places: &[Place], settings: impl Fn(usize) -> String) -> Vec<Node> {
     let starting: Vec<_> = places
         .iter()
-        .map(|place| {
-            let command = place.command(quorum, &[]);
+        .enumerate()
+        .map(|(index, place)| {
+            let command = place.command(&settings(index), &[]);
             std::thread::spawn(move || Node::run(command))
         })
         .collect();

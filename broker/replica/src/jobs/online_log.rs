@@ -116,13 +116,13 @@ impl OnlineLog {
     }
 
     /// Applies `retention.ms` and `retention.bytes`, and changes nothing.
-    pub fn expired(&self) -> Operation<'_, Option<Expired>> {
+    pub fn expired(&self, now_ms: i64) -> Operation<'_, Option<Expired>> {
         self.run(async move {
             // The cold log is older, and its owner expires it first.
             if self.partition.state().cold_end().is_some() {
                 return Ok(None);
             }
-            Ok(self.partition.log.expired_until(wall_clock_ms()).await?.map(Expired))
+            Ok(self.partition.log.expired_until(now_ms).await?.map(Expired))
         })
     }
 
@@ -177,7 +177,12 @@ impl OnlineLog {
 
     /// Compacts the closed segments below the last stable offset. Tombstones and markers go only
     /// below `purge_offset`, and only as far as a crash cannot take that permission back.
-    pub fn compact(&self, purge_offset: i64, map_bytes_max: usize) -> Operation<'_, Compacted> {
+    pub fn compact(
+        &self,
+        now_ms: i64,
+        purge_offset: i64,
+        map_bytes_max: usize,
+    ) -> Operation<'_, Compacted> {
         self.run(async move {
             let partition = &self.partition;
             let bounds = {
@@ -194,7 +199,7 @@ impl OnlineLog {
                 let purge_offset = purge.durable(purge_offset);
                 CompactionBounds { stable_offset: state.flushed_stable_offset(), purge_offset }
             };
-            let compacted = partition.log.compact(wall_clock_ms(), bounds, map_bytes_max).await?;
+            let compacted = partition.log.compact(now_ms, bounds, map_bytes_max).await?;
             if compacted.segments_before > 0 {
                 // Otherwise readers would still get the removed records from the tail cache.
                 let freed = partition.state.borrow_mut().trim_cache(compacted.cleaned_offset);

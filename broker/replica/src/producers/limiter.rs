@@ -164,7 +164,7 @@ impl ProducerLimiter {
                 .borrow_mut()
                 .evict_producers(Eviction::ExpiredBefore(self.ago_ms(idle)));
         }
-        partition.log.forget_producers(wall_clock_ms().saturating_sub(idle_ms));
+        partition.log.forget_producers(self.shard.node.clock.expiry_ms().saturating_sub(idle_ms));
         self.audit_producers_if_due();
     }
 

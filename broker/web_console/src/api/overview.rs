@@ -55,6 +55,7 @@ pub fn get(call: &Call<'_>) -> Result<Value> {
         "stale": may_be_stale(&image),
         "staleNodes": report["stale_nodes"].as_array().unwrap_or(&Vec::new()),
         "problems": report["problems"].as_array().unwrap_or(&Vec::new()),
+        "warnings": report["warnings"].as_array().unwrap_or(&Vec::new()),
         "unmatchedMasks": may_see_configs.then(|| unmatched_masks(&call.console.broker)),
         "topics": image.topics().filter(|topic| !topic.internal).count(),
         "partitions": partitions,

@@ -33,8 +33,9 @@ export function overviewPage(view) {
     const [worst] = found;
     fill(status, worst ? badge(worst[1] === 'bad' ? 'Unhealthy' : 'Degraded', worst[1]) : badge('Healthy', 'good'));
     const masks = (cluster.unmatchedMasks ?? []).map((mask) => notice(`The mask ${mask} matches no topic. Check millrace.console.masked.fields.`, 'warn'));
-    fill(problems, ...found.map(([text, tone]) => notice(text, tone)), ...masks);
-    problems.hidden = !worst && masks.length === 0;
+    const warnings = cluster.warnings.map(({ message }) => notice(sentence(message), 'warn'));
+    fill(problems, ...found.map(([text, tone]) => notice(text, tone)), ...warnings, ...masks);
+    problems.hidden = problems.childElementCount === 0;
     const online = cluster.nodes.filter((node) => node.online).length;
     summary.set([
       ['Nodes online', `${online} of ${cluster.nodes.length}`, online < cluster.nodes.length ? 'warn' : ''],
@@ -48,6 +49,11 @@ export function overviewPage(view) {
     heat.set(cluster.nodes);
     nodes.set(cluster.nodes.map((node) => ({ ...node, isController: node.id === cluster.controller })));
   });
+}
+
+/** @param {string} message */
+function sentence(message) {
+  return `${message.charAt(0).toUpperCase()}${message.slice(1)}.`;
 }
 
 /**
@@ -68,7 +74,7 @@ function findProblems({ controller, stale, staleNodes, problems, leaderless, und
     if (node.offlineReplicas) found.push([`Node ${node.id} has ${plural(node.offlineReplicas, 'offline replica')}.`, 'warn']);
   }
   if (!stale) for (const id of staleNodes) found.push([`Node ${id} is cut off from other nodes.`, 'warn']);
-  for (const { message } of problems) found.push([`${message.charAt(0).toUpperCase()}${message.slice(1)}.`, 'warn']);
+  for (const { message } of problems) found.push([sentence(message), 'warn']);
   if (underReplicated) found.push([`Replicas are out of sync in ${plural(underReplicated, 'partition')}.`, 'warn']);
   return found;
 }

@@ -16,7 +16,7 @@ const SLOW_SYNC: Duration = Duration::from_millis(40);
 const RESUME_MAX: Duration = Duration::from_secs(10);
 
 impl Trio {
-    fn context(&self, index: usize) -> Arc<NodeContext> {
+    pub(super) fn context(&self, index: usize) -> Arc<NodeContext> {
         self.contexts.borrow()[index].clone().expect("it was started")
     }
 
@@ -37,7 +37,7 @@ impl Trio {
     }
 
     /// The leader of the settled cluster, and a connection to it.
-    async fn connect_to_leader(self: &Rc<Self>) -> (usize, Connection) {
+    pub(super) async fn connect_to_leader(self: &Rc<Self>) -> (usize, Connection) {
         self.settle().await;
         let _probes = self.produce_everywhere();
         let leader = self.next_leader(None).await;
@@ -69,7 +69,12 @@ async fn longest(
 }
 
 /// Waits for `condition`, at most until `limit` after `began`.
-async fn within(limit: Duration, began: Instant, what: &str, condition: impl Fn() -> bool) {
+pub(super) async fn within(
+    limit: Duration,
+    began: Instant,
+    what: &str,
+    condition: impl Fn() -> bool,
+) {
     while !condition() {
         assert!(began.elapsed() < limit, "not within {limit:?}: {what}");
         sleep(Duration::from_millis(20)).await;

@@ -1,4 +1,4 @@
-//! Collects the problems that only the nodes know, for `millrace cluster health` and the console.
+//! Collects the problems and warnings of the nodes, for `millrace cluster health` and the console.
 //!
 //! Lives on: the metadata shard of the node that is asked. It calls every node that is not fenced,
 //! so the report is the same through any node that is not cut off itself.
@@ -12,12 +12,12 @@ use controller::QuorumSize;
 use futures_util::future::join_all;
 use metadata::{FormatVersion, Image, METADATA_SHARD, NodeId, Redundancy, staleness};
 use replica::Raft;
-use rpc::PeerId;
 use serde::{Deserialize, Serialize};
 
+use super::probes::{Prober, peer};
 use crate::metadata_writer::MetadataWriter;
 use crate::methods::Method;
-use crate::peers::{PeerCall, Peers};
+use crate::peers::{Extended, PeerCall, Peers};
 use crate::redundancy::quorum_size;
 use crate::upgrade::FormatUpgrades;
 
@@ -29,6 +29,7 @@ const EXAMPLES_MAX: usize = 10;
 #[derive(Debug, Serialize)]
 pub struct HealthReport {
     problems: Vec<Problem>,
+    warnings: Vec<Problem>,
     /// Nodes that are not fenced, but did not respond or may have an outdated view.
     stale_nodes: Vec<i32>,
     voters_intended: usize,
@@ -48,9 +49,23 @@ struct NodeReport {
     voters_intended: usize,
 }
 
+/// The extension has the node's warnings.
+type NodeResponse = Extended<Option<NodeReport>, Vec<Problem>>;
+
+const NO_RESPONSE: NodeResponse = Extended(None, None);
+
 impl PeerCall for NodeHealth {
     const METHOD: Method = Method::NodeHealth;
-    type Response = Option<NodeReport>;
+    type Response = NodeResponse;
+}
+
+/// Asks for the state of a node that the caller cannot reach.
+#[derive(Serialize, Deserialize)]
+struct RelayHealth(NodeId);
+
+impl PeerCall for RelayHealth {
+    const METHOD: Method = Method::RelayHealth;
+    type Response = NodeResponse;
 }
 
 /// Reports the problems of this node, and collects those of all.
@@ -61,6 +76,7 @@ pub struct Health {
     peers: Rc<Peers>,
     writer: Rc<MetadataWriter>,
     upgrades: Rc<FormatUpgrades>,
+    prober: Rc<Prober>,
 }
 
 impl Health {
@@ -71,6 +87,7 @@ impl Health {
         peers: &Rc<Peers>,
         writer: &Rc<MetadataWriter>,
         upgrades: &Rc<FormatUpgrades>,
+        prober: &Rc<Prober>,
     ) -> Rc<Health> {
         let part = Rc::new(Health {
             shard: shard.clone(),
@@ -79,9 +96,21 @@ impl Health {
             peers: peers.clone(),
             writer: writer.clone(),
             upgrades: upgrades.clone(),
+            prober: prober.clone(),
         });
-        peers.register(&part, async |_: NodeHealth, it: Rc<Self>| it.report());
+        peers.register(&part, async |_: NodeHealth, it: Rc<Self>| {
+            Extended(it.report(), Some(it.shard.node.warnings.list()))
+        });
+        peers.register(&part, async |RelayHealth(node), it: Rc<Self>| it.ask(node, node).await);
         part
+    }
+
+    async fn ask(&self, node: NodeId, through: NodeId) -> NodeResponse {
+        let response = match through == node {
+            true => self.peers.call(peer(node), NodeHealth, CALL_TIMEOUT).await,
+            false => self.peers.call(peer(through), RelayHealth(node), CALL_TIMEOUT).await,
+        };
+        response.unwrap_or(NO_RESPONSE)
     }
 
     fn report(&self) -> Option<NodeReport> {
@@ -108,13 +137,10 @@ impl Health {
                 true => Some(true),
                 false => self.upgrades.supports(node, FormatVersion::V7).await,
             };
-            let peer = PeerId { node: node.0, shard: METADATA_SHARD };
             match knows_call {
-                Some(true) => {
-                    Some((node, self.peers.call(peer, NodeHealth, CALL_TIMEOUT).await.flatten()))
-                }
+                Some(true) => Some((node, self.ask(node, self.prober.route_to(node)).await)),
                 Some(false) => None,
-                None => Some((node, None)),
+                None => Some((node, NO_RESPONSE)),
             }
         });
         let reports = join_all(calls).await.into_iter().flatten().collect();
@@ -125,10 +151,11 @@ impl Health {
 fn combine(
     image: &Image,
     mut size: QuorumSize,
-    reports: Vec<(NodeId, Option<NodeReport>)>,
+    reports: Vec<(NodeId, NodeResponse)>,
 ) -> HealthReport {
     let (mut of_nodes, mut stale_nodes, mut voter_candidates) = (vec![], vec![], vec![]);
-    for (node, report) in reports {
+    let mut warnings = Vec::new();
+    for (node, Extended(report, its_warnings)) in reports {
         if report.as_ref().is_none_or(|report| report.may_be_stale) {
             stale_nodes.push(node.0);
         }
@@ -140,11 +167,18 @@ fn combine(
         let name =
             |it: Problem| Problem { message: format!("node {}: {}", node.0, it.message), ..it };
         of_nodes.extend(report.problems.into_iter().map(name));
+        warnings.extend(its_warnings.into_iter().flatten().map(name));
     }
     let of_cluster = [too_few_voters(size), too_few_replicas(image), unknown_leader_racks(image)];
     let problems = of_cluster.into_iter().flatten().chain(of_nodes);
     let voters_intended = size.intended;
-    HealthReport { problems: problems.collect(), stale_nodes, voters_intended, voter_candidates }
+    HealthReport {
+        problems: problems.collect(),
+        warnings,
+        stale_nodes,
+        voters_intended,
+        voter_candidates,
+    }
 }
 
 fn too_few_voters(size: QuorumSize) -> Option<Problem> {
@@ -209,6 +243,7 @@ mod tests {
     #[test]
     fn the_call_and_its_response_keep_their_bytes() {
         assert!(encode(&NodeHealth).is_empty());
+        assert_eq!(encode(&RelayHealth(NodeId(3)))[..], [6]);
         assert_eq!(encode(&Some(report(3, false)))[..], *b"\x01\x01\x01k\x01m\x01\x01a\0\x01\x03");
     }
 
@@ -217,11 +252,13 @@ mod tests {
         let (config, _) = config::NodeConfig::from_properties("node.id=1\nlog.dirs=/x").unwrap();
         let image = Image::empty("c", NodeId(1), 1, Arc::new(config.values));
         let reports = [Some(report(1, false)), Some(report(3, true)), None];
+        let reports = reports.map(|it| Extended(it, Some(report(1, false).problems)));
         let reports = (1..).map(NodeId).zip(reports).collect();
         let health = combine(&image, QuorumSize { voters: 2, intended: 1 }, reports);
         assert_eq!((health.stale_nodes, health.voter_candidates), (vec![2, 3], vec![1]));
         let messages = Vec::from_iter(health.problems.iter().map(|it| it.message.as_str()));
         assert!(messages[0].contains("has 2 of 3 voters, and tolerates 0"), "{messages:?}");
         assert_eq!(messages[1..], ["node 1: m", "node 2: m"]);
+        assert_eq!(health.warnings, health.problems[1..]);
     }
 }

@@ -1,0 +1,16 @@
+//! What the nodes know about the health of their cluster.
+//!
+//! - `report.rs`: collects the problems and warnings of all nodes;
+//! - `probes.rs`: each node calls its neighbours once a second, from which `clocks.rs` derives
+//!   whether its clock is right, and `cuts.rs` which running nodes it cannot reach;
+//! - `restart.rs`: whether a node could stop and return.
+
+mod clocks;
+mod cuts;
+mod probes;
+mod report;
+mod restart;
+
+pub(crate) use probes::Prober;
+pub use report::{Health, HealthReport};
+pub use restart::RestartCheck;
