@@ -138,32 +138,32 @@ impl Endpoint {
         *last = LastLoad { inputs, retry_at: None };
         let (listener, mut accepted) = (&self.port.listener, self.reloads().accepted);
         let loaded = self.port.load(values, caches);
-        let (rejection, prevents_restart) = match loaded
-            .map(|it| (self.check_successor(&it, now), it))
-        {
-            Ok((Ok(()), snapshot)) => {
-                *self.current.write().expect(NO_PANIC) = Arc::new(snapshot);
-                info!(listener, "reloaded the security configuration");
-                accepted += 1;
-                (None, false)
-            }
-            Ok((Err(InvalidCertificate { problem, valid_from }), _)) => {
-                last.retry_at = valid_from;
-                warn!(listener, "{problem}; the previous security configuration stays");
-                (Some(problem), matches!(self.port.role, Role::Peers { .. }))
-            }
-            Err(error) => {
-                last.retry_at = Some(now + RETRY_SECONDS);
-                if !is_retry {
-                    error!(
-                        listener,
-                        "failed to reload; the previous security configuration stays: {error}"
-                    );
+        let (rejection, prevents_restart) =
+            match loaded.map(|it| (self.check_successor(&it, now), it)) {
+                Ok((Ok(()), snapshot)) => {
+                    *self.current.write().expect(NO_PANIC) = Arc::new(snapshot);
+                    info!(listener, "reloaded the security configuration");
+                    accepted += 1;
+                    (None, false)
                 }
-                // The error may quote a setting, which those who read health have no right to see.
-                (Some(format!("{} cannot be loaded, as the node's log explains", error.key)), true)
-            }
-        };
+                Ok((Err(InvalidCertificate { problem, valid_from }), _)) => {
+                    last.retry_at = valid_from;
+                    warn!(listener, "{problem}; the previous security configuration stays");
+                    (Some(problem), matches!(self.port.role, Role::Peers { .. }))
+                }
+                Err(error) => {
+                    last.retry_at = Some(now + RETRY_SECONDS);
+                    if !is_retry {
+                        error!(
+                            listener,
+                            "failed to reload; the previous security configuration stays: {error}"
+                        );
+                    }
+                    // The error may quote a value, which those who read health have no right to see.
+                    let key = error.key.split('=').next().unwrap_or_default();
+                    (Some(format!("{key} cannot be loaded, as the node's log explains")), true)
+                }
+            };
         let rejection = rejection.map(|reason| {
             format!(
                 "listener {listener} keeps its previous security configuration, because {reason}; \
