@@ -121,5 +121,7 @@ fn matches(filter: &Filter, record: &Shown<'_>) -> bool {
     }
     let headers: Vec<Header<'_>> = record.headers.map(|it| (it.key, it.value)).collect();
     let (key, value) = (content(&record.key), content(&record.value));
-    filter.matches(Record { key, value, headers: &headers })
+    let verdict = filter.check(Record { key, value, headers: &headers });
+    record.is_unparsed.set(verdict.is_unparsed);
+    verdict.is_match
 }

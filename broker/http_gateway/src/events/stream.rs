@@ -50,6 +50,9 @@ pub(super) struct Stream {
     fetcher: Fetcher,
     /// Since when the positions have been ahead of the last id.
     unsent_since: Option<Instant>,
+    /// The records that the filter could not parse, and how many of them the client knows of.
+    unparsed: u64,
+    unparsed_sent: u64,
 }
 
 pub(super) fn check_count(partitions: usize) -> Result<()> {
@@ -64,7 +67,7 @@ pub(super) fn check_count(partitions: usize) -> Result<()> {
 impl Stream {
     pub fn new(user: User, source: Start, format: EventFormat) -> Stream {
         let (format, fetcher) = (Arc::new(format), Fetcher::default());
-        Stream { user, source, format, fetcher, unsent_since: None }
+        Stream { user, source, format, fetcher, unsent_since: None, unparsed: 0, unparsed_sent: 0 }
     }
 
     /// Returns when the client has left, or after the event that says why the stream ends.
@@ -93,7 +96,7 @@ impl Stream {
         // The first id lets a client resume before it has received any record.
         let first = match self.source.is_recreated {
             true => self.event("reset", &json!({ "reason": "recreated" })),
-            false => self.event("position", &json!({})),
+            false => self.position(),
         };
         sender.send(format!("retry: {RECONNECT_DELAY_MS}\n{first}").into()).await;
         while !sender.is_closed() {
@@ -143,8 +146,10 @@ impl Stream {
     }
 
     async fn next_events(&mut self) -> Result<Option<Text>> {
-        if self.unsent_since.is_some_and(|since| since.elapsed() >= POSITION_INTERVAL) {
-            return Ok(Some(self.event("position", &json!({})).into()));
+        if self.unparsed > self.unparsed_sent
+            || self.unsent_since.is_some_and(|since| since.elapsed() >= POSITION_INTERVAL)
+        {
+            return Ok(Some(self.position().into()));
         }
         let deadline = Instant::now() + CHECK_INTERVAL;
         match self.fetcher.wait(&self.user, &self.source.positions, deadline).await? {
@@ -157,6 +162,7 @@ impl Stream {
     async fn records(&mut self) -> Result<Option<Text>> {
         let page = self.fetcher.page(&self.user, &self.format, EVENT_DATA_BYTES_MAX).await?;
         self.source.positions.extend(page.steps.iter().map(|it| (it.partition.clone(), it.to)));
+        self.unparsed += page.unparsed;
         if page.is_empty() {
             self.unsent_since.get_or_insert_with(Instant::now);
             return Ok(None);
@@ -173,6 +179,14 @@ impl Stream {
             self.source.positions.insert(partition, to);
         }
         self.event("reset", &json!({ "reason": "out_of_range", "partitions": partitions }))
+    }
+
+    fn position(&mut self) -> String {
+        self.unparsed_sent = self.unparsed;
+        match self.format.filter {
+            Some(_) => self.event("position", &json!({ "unparsed": self.unparsed })),
+            None => self.event("position", &json!({})),
+        }
     }
 
     fn event(&mut self, name: &str, data: &Value) -> String {

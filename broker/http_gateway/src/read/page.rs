@@ -2,6 +2,7 @@
 //!
 //! A position passes a record only once the format has accepted it.
 
+use std::cell::Cell;
 use std::sync::Arc;
 
 use http_server::{Bytes, Charge};
@@ -51,6 +52,8 @@ pub(crate) struct Shown<'a> {
     pub key: Option<Field<'a>>,
     pub value: Option<Field<'a>>,
     pub headers: Headers<'a>,
+    /// Set by a format whose filter cannot parse the record.
+    pub is_unparsed: Cell<bool>,
 }
 
 /// A key or a value.
@@ -70,6 +73,8 @@ pub(crate) struct Step {
 #[derive(Default)]
 pub(crate) struct Page {
     pub steps: Vec<Step>,
+    /// The records within the steps that a filter could not parse.
+    pub unparsed: u64,
     pub(super) text: Vec<u8>,
     pub(super) memory: Option<Charge>,
     /// The number of leading buffers that have been read to their end.
@@ -225,8 +230,10 @@ impl<F: Format> Writer<F> {
                 value: (record.value.filter(|_| !is_oversized))
                     .map(|bytes| Field { bytes, decoded: value }),
                 headers: if is_oversized { Headers::default() } else { record.headers },
+                is_unparsed: Cell::new(false),
             };
             append(&*self.format, &mut self.page.text, &shown)?;
+            self.page.unparsed += u64::from(shown.is_unparsed.get());
             *next = shown.offset.saturating_add(1);
         }
         is_finished.map_err(|cause| invalid(partition, *next, cause))

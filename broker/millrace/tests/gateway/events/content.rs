@@ -124,3 +124,15 @@ fn a_small_node_does_not_decompress_a_batch_that_it_would_not_accept() {
     let node = Node::start(data.path(), 1, &["millrace.memory.bytes=268435456"]);
     assert_eq!(Source::open(&node, "from=beginning").expect("failure")["error_code"], 50002);
 }
+
+#[test]
+fn a_filter_counts_the_records_that_it_cannot_parse() {
+    let (_data, node) = start(&[]);
+    create(&node, "t", 1, &[]);
+    let mut source = Source::open(&node, "where=value.n+%3E+5");
+    write(node.client(), "t", 0, &["{", r#"{"n":1}"#, "text", r#"{"n":7}"#]);
+    assert_eq!(source.records(1)[0]["offset"], 3);
+    assert_eq!(source.expect("position"), json!({ "unparsed": 2 }));
+    write(node.client(), "t", 0, &["more text"]);
+    assert_eq!(source.expect("position"), json!({ "unparsed": 3 }));
+}
