@@ -1,6 +1,7 @@
 //! The Kafka APIs: decodes requests, calls the layers below and encodes their results.
 #![forbid(unsafe_code)]
 
+mod client_list;
 mod client_telemetry;
 mod codec;
 mod connection_moves;
@@ -10,6 +11,7 @@ mod handlers;
 pub mod in_process;
 mod metadata_cache;
 pub mod node_stats;
+mod pool_monitor;
 mod quota_state;
 mod rejections;
 mod request_context;
@@ -22,5 +24,6 @@ mod topic_rights;
 mod unsupported;
 
 pub use error_codes::KafkaCode;
+pub use pool_monitor::PoolMonitor;
 pub use service::KafkaService;
 pub use shard::ApiShard;

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 
 use runtime::time::Instant;
 use security::{QuotaKind, Quotas};
-use server::{ConnectionId, ConnectionInfo};
+use server::{ConnectionId, ConnectionInfo, RunningServer};
 
 /// Which kinds of quota exist, and which connections have been counted against theirs.
 #[derive(Default)]
@@ -13,11 +13,20 @@ pub struct QuotaState {
     /// For each kind, since when any entity has had such a quota.
     since: [Cell<Option<Instant>>; QuotaKind::ALL.len()],
     counted: RefCell<BTreeSet<ConnectionId>>,
+    /// The quotas of the last image.
+    quotas: RefCell<Quotas>,
 }
 
 impl QuotaState {
-    /// Follows a new image.
-    pub fn update(&self, quotas: &Quotas) {
+    /// Follows a new image, and ends the throttles of the clients whose quotas it changes.
+    pub fn update(&self, quotas: &Quotas, server: Option<&RunningServer>) {
+        let before = self.quotas.replace(quotas.clone());
+        if let Some(server) = server.filter(|_| !before.is_empty()) {
+            server.unmute(|it| {
+                let of = |all: &Quotas, kind| all.for_client(kind, &it.user, &it.client_id);
+                QuotaKind::ALL.into_iter().any(|kind| of(&before, kind) != of(quotas, kind))
+            });
+        }
         for (kind, since) in QuotaKind::ALL.into_iter().zip(&self.since) {
             since.set(quotas.has(kind).then(|| since.get().unwrap_or_else(Instant::now)));
         }

@@ -35,12 +35,7 @@ impl KafkaService {
 
     /// Who the client of a connection is.
     fn identity(&self, connection: &ConnectionInfo) -> Rc<Identity> {
-        let convert = |login: &server::Identity| Identity {
-            roles: login.groups.iter().map(|group| Principal::role(group)).collect(),
-            via_token: login.token_id.is_some(),
-            ..Identity::new(Principal::of_client(&login.name, login.is_local))
-        };
-        connection.authenticated_as(convert).unwrap_or_else(|| self.anonymous.clone())
+        connection.authenticated_as(identity_of).unwrap_or_else(|| self.anonymous.clone())
     }
 
     /// Rejects an unsupported API or version. Like Kafka, closes the connection, except for
@@ -53,6 +48,15 @@ impl KafkaService {
         }
         unsupported::report(&self.shard, connection.peer, header);
         Reply::close(format!("API {} version {} is not served", header.api_key, header.api_version))
+    }
+}
+
+/// The identity that a login has for access control.
+pub(crate) fn identity_of(login: &server::Identity) -> Identity {
+    Identity {
+        roles: login.groups.iter().map(|group| Principal::role(group)).collect(),
+        via_token: login.token_id.is_some(),
+        ..Identity::new(Principal::of_client(&login.name, login.is_local))
     }
 }
 
@@ -95,6 +99,7 @@ impl Service for KafkaService {
         }
         let (shard, identity) = (self.shard.clone(), self.identity(&connection));
         let ctx = RequestContext::new(shard, row, connection, identity, header, received);
+        ctx.record_requester();
         if is_token_expired(&ctx) {
             let cause = "its delegation token has expired";
             return rejections::close(&ctx, ErrorCode::DelegationTokenExpired, cause);

@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use cluster::ClusterShard;
 use cluster_link::LinkShard;
+use context::pools::SESSION_PARTITION_BYTES;
 use context::{ApiMetrics, ImageSubscriber, NodeContext, Router, ShardMetrics, Sharded};
 use groups::GroupShard;
 use metadata::{Image, ImageDelta};
@@ -18,7 +19,7 @@ use transactions::Transactions;
 
 use crate::client_telemetry::ClientTelemetry;
 use crate::connection_moves::MovePolicy;
-use crate::fetch::{FetchSessions, SESSION_PARTITION_BYTES};
+use crate::fetch::FetchSessions;
 use crate::handlers::AutoCreations;
 use crate::metadata_cache::MetadataCache;
 use crate::quota_state::QuotaState;
@@ -98,9 +99,7 @@ impl ApiShard {
             drive_contents: recovery.drive_contents.clone(),
             telemetry: ClientTelemetry::new(&replicas.shard.node),
             server: RefCell::new(None),
-            sessions: RefCell::new(
-                FetchSessions::new(sessions_max).within(&replicas.shard.node.memory),
-            ),
+            sessions: RefCell::new(FetchSessions::new(sessions_max).within(&replicas.shard.node)),
             topic_rights: TopicRights::default(),
             response_bytes_reserved: Cell::new(0),
             metadata_cache: MetadataCache::default(),
@@ -113,6 +112,14 @@ impl ApiShard {
         });
         crate::in_process::register(&shard);
         shard
+    }
+
+    /// Brings the use of the pools up to date where no request does so.
+    pub fn update_pools(&self) {
+        let now_ms = runtime::time::wall_clock_ms();
+        self.sessions.borrow_mut().update_holdings(now_ms.max(0) as u64);
+        self.telemetry.receiver.borrow_mut().expire(now_ms);
+        self.replicas.producers.report_usage();
     }
 
     /// The memory of this shard's fetch sessions.
@@ -134,7 +141,7 @@ impl Sharded for ApiShard {
 
 impl ImageSubscriber for ApiShard {
     fn image_installed(self: Rc<Self>, delta: &ImageDelta<'_>) {
-        self.quotas.update(delta.image.security().quotas());
+        self.quotas.update(delta.image.security().quotas(), self.server.borrow().as_ref());
         self.metadata_cache.image_installed();
     }
 }

@@ -64,6 +64,11 @@ pub enum Command {
     /// what the nodes report themselves.
     #[command(after_help = examples!("millrace cluster health --wait 60"))]
     Health(health::Args),
+    /// List the client connections of all nodes, with their rates, throttling and recent errors
+    ///
+    /// Rates cover the last 5 to 10 seconds. The command needs Describe on the cluster.
+    #[command(after_help = examples!("millrace cluster clients --match billing"))]
+    Clients(crate::clients::Args),
     /// Read and change the dynamic configuration of the nodes
     #[command(subcommand)]
     #[command(after_help = examples!(
@@ -170,6 +175,7 @@ pub fn run(command: Command) -> Result<()> {
         Command::Voter(command) => crate::voter::run(&command),
         Command::Replace(args) => crate::replace::run(&args),
         Command::Nodes { connect } => nodes::run(&connect),
+        Command::Clients(args) => crate::clients::run(&args),
         Command::Health(args) => health::run(&args),
         Command::Config(command) => cluster_config::run(command),
         Command::Drain { node, options, connect } => {

@@ -15,6 +15,7 @@ mod backup_survey;
 mod balance;
 mod balancer;
 mod bundle;
+mod clients;
 mod cluster;
 mod cluster_config;
 mod command;

@@ -23,6 +23,7 @@ mod node_context;
 mod node_setup;
 pub mod node_stats;
 mod part;
+pub mod pools;
 mod problems;
 mod router;
 mod shard_context;

@@ -15,6 +15,7 @@ use crate::drives::Drives;
 use crate::memory::{HostMemory, MemoryBudget};
 use crate::metrics::NodeMetrics;
 use crate::node_setup::NodeSetup;
+use crate::pools::Pools;
 use crate::problems::Problems;
 
 /// The node's shared state. Read-only, except for counters, flags, and what the running node learns
@@ -60,6 +61,8 @@ pub struct NodeContext {
     pub connections: Arc<ConnectionLimits>,
     /// The usage of client quotas, counted over all shards.
     pub quota_buckets: QuotaBuckets,
+    /// The state that clients have created, counted over all shards.
+    pub pools: Pools,
 }
 
 impl NodeContext {
@@ -82,6 +85,7 @@ impl NodeContext {
             disk_lag: DiskLag::new(shards),
             clock: CheckedClock::default(),
             quota_buckets: QuotaBuckets::default(),
+            pools: Pools::new(&config, &memory, shards),
             memory,
             config,
             metrics: NodeMetrics::new(shards),

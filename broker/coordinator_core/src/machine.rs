@@ -2,6 +2,8 @@
 
 use std::sync::Arc;
 
+use limiter::Requester;
+
 use crate::{
     Clock, ClusterMetadata, Effects, Event, MetadataDelta, Producer, RecordError, ReplayedRecord,
     RequestToken, Ticket,
@@ -73,13 +75,9 @@ pub trait StateMachine: Sized + 'static {
     /// Drops the deferred responses whose requests are no longer awaited.
     fn retain_responses(&mut self, is_waited_for: impl Fn(RequestToken) -> bool);
 
-    /// Memory that counts against a limit shared by all state machines of this type on a shard.
-    fn shared_bytes(&self) -> usize {
-        0
-    }
-
-    /// Sets the sum of [`shared_bytes`](Self::shared_bytes) over the shard's other state machines.
-    fn set_shared_bytes_elsewhere(&mut self, _bytes: usize) {}
+    /// Names the sender of the request that the next event carries, who holds the state that the
+    /// request creates.
+    fn set_requester(&mut self, _requester: Requester) {}
 
     /// Ends the state machine when partition leadership moves. Only the responses are performed;
     /// the runtime fails the requests that remain with NOT_COORDINATOR.
@@ -96,6 +94,4 @@ pub struct RequestPolicy {
     pub has_commit_timeout: bool,
     /// The response must not be stale, so a quorum confirms the partition's leadership first.
     pub confirms_leadership: bool,
-    /// [`StateMachine::set_shared_bytes_elsewhere`] is called before the request.
-    pub uses_shared_memory: bool,
 }

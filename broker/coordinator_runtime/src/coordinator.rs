@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use config::NodeConfig;
-use context::MemoryBudget;
+use context::pools::Pools;
 use coordinator_core::StateMachine;
 use metadata::PartitionId;
 
@@ -39,16 +39,7 @@ pub trait Coordinator: Sized + 'static {
     fn topic_settings(config: &NodeConfig) -> TopicSettings;
 
     /// Creates a state machine that is ready to replay its partition.
-    fn create(config: &NodeConfig, memory: &MemoryBudget) -> Self::Machine;
-
-    /// The memory of stored state that [`StateMachine::shared_bytes`] does not count.
-    fn stored_bytes(_machine: &Self::Machine) -> usize {
-        0
-    }
-
-    /// Sets the sum of [`Self::stored_bytes`] over the shard's other state machines. Called before
-    /// each request that may append.
-    fn set_stored_bytes_elsewhere(_machine: &mut Self::Machine, _bytes: usize) {}
+    fn create(config: &NodeConfig, pools: &Pools) -> Self::Machine;
 
     /// The timeout of requests with [`coordinator_core::RequestPolicy::has_commit_timeout`].
     fn commit_timeout(config: &NodeConfig) -> Duration {

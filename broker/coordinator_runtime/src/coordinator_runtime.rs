@@ -11,8 +11,9 @@ use std::time::Duration;
 
 use cluster::{ClusterShard, MetadataWriter, Peers};
 use context::{ImageSubscriber, Images, LogRateLimiter, Router, ShardContext, Sharded};
-use coordinator_core::{EventOf, StateMachine};
+use coordinator_core::EventOf;
 use futures_util::future::join_all;
+use limiter::Requester;
 use metadata::{Image, ImageDelta};
 use record::Scratch;
 use replica::{
@@ -109,9 +110,22 @@ impl<S: Coordinator> CoordinatorRuntime<S> {
         key: &str,
         request: RequestOf<S>,
     ) -> Result<ResponseOf<S>, S::Error> {
+        self.call_coordinator_for(Requester::default(), key, request).await
+    }
+
+    /// Like [`Self::call_coordinator`], for a client, which then holds the state that it creates.
+    ///
+    /// # Errors
+    /// A [`RuntimeError`].
+    pub async fn call_coordinator_for(
+        self: &Rc<Self>,
+        requester: Requester,
+        key: &str,
+        request: RequestOf<S>,
+    ) -> Result<ResponseOf<S>, S::Error> {
         let placement =
             self.placement_of(key).ok_or_else(|| S::error(RuntimeError::NotCoordinator))?;
-        self.call_partition(placement.shard, placement.id.index, request).await
+        self.call(requester, placement.shard, placement.id.index, request).await
     }
 
     /// Sends a request to the coordinator of a partition of the internal topic on shard `to`.
@@ -124,8 +138,23 @@ impl<S: Coordinator> CoordinatorRuntime<S> {
         index: i32,
         request: RequestOf<S>,
     ) -> Result<ResponseOf<S>, S::Error> {
+        self.call(Requester::default(), to, index, request).await
+    }
+
+    async fn call(
+        self: &Rc<Self>,
+        requester: Requester,
+        to: ShardId,
+        index: i32,
+        request: RequestOf<S>,
+    ) -> Result<ResponseOf<S>, S::Error> {
         let call = move |there: Rc<Self>| async move {
-            there.coordinator_shard(index)?.submit(&there, request).await?.response().await
+            there
+                .coordinator_shard(index)?
+                .submit(&there, requester, request)
+                .await?
+                .response()
+                .await
         };
         self.on(to, call).await.map_err(S::error)
     }
@@ -137,6 +166,7 @@ impl<S: Coordinator> CoordinatorRuntime<S> {
     /// A [`RuntimeError`].
     pub async fn call_coordinator_deferred(
         self: &Rc<Self>,
+        requester: Requester,
         key: &str,
         request: RequestOf<S>,
         held: MemoryPermit,
@@ -145,7 +175,8 @@ impl<S: Coordinator> CoordinatorRuntime<S> {
             self.placement_of(key).ok_or_else(|| S::error(RuntimeError::NotCoordinator))?;
         let index = placement.id.index;
         let submit = move |there: Rc<Self>| async move {
-            let pending = there.coordinator_shard(index)?.submit(&there, request).await?;
+            let pending =
+                there.coordinator_shard(index)?.submit(&there, requester, request).await?;
             let number = there.next_pending.replace(there.next_pending.get() + 1);
             there.pending.borrow_mut().insert(number, pending);
             Ok::<_, RuntimeError>(number)
@@ -177,16 +208,6 @@ impl<S: Coordinator> CoordinatorRuntime<S> {
     /// Reads a value from each loaded state machine of this shard.
     pub fn inspect<T>(&self, read: impl Fn(&S::Machine) -> T) -> Vec<T> {
         self.coordinator_shards.borrow().values().filter_map(|it| it.inspect(&read)).collect()
-    }
-
-    /// The sum of a value over the loaded state machines of this shard.
-    pub(crate) fn sum(&self, read: impl Fn(&S::Machine) -> usize) -> usize {
-        self.coordinator_shards.borrow().values().filter_map(|it| it.inspect(&read)).sum()
-    }
-
-    /// The memory of the state that clients have created on this shard.
-    pub fn memory_bytes(&self) -> usize {
-        self.sum(|machine| machine.shared_bytes() + S::stored_bytes(machine))
     }
 
     /// The partitions of the internal topic that have a coordinator on this shard.

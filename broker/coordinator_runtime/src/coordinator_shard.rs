@@ -16,6 +16,7 @@ use context::Sharded;
 use coordinator_core::{
     Clock, ClusterMetadata, EffectsOf, Event, EventOf, MetadataDelta, RequestToken, StateMachine,
 };
+use limiter::Requester;
 use metadata::PartitionId;
 use runtime::collections::HashMap;
 use runtime::sync::{Notify, oneshot};
@@ -103,6 +104,7 @@ impl<S: Coordinator> CoordinatorShard<S> {
     pub(crate) async fn submit(
         self: Rc<Self>,
         runtime: &Rc<CoordinatorRuntime<S>>,
+        requester: Requester,
         request: RequestOf<S>,
     ) -> Result<PendingResponse<S>, RuntimeError> {
         let policy = S::Machine::policy(&request);
@@ -120,17 +122,7 @@ impl<S: Coordinator> CoordinatorShard<S> {
         if policy.may_append && self.outbox.borrow().is_full() {
             return Err(RuntimeError::NotAvailable);
         }
-        if policy.may_append {
-            let all = runtime.sum(S::stored_bytes);
-            self.modify(|machine| {
-                let elsewhere = all - S::stored_bytes(machine);
-                S::set_stored_bytes_elsewhere(machine, elsewhere);
-            });
-        }
-        if policy.uses_shared_memory {
-            let all: usize = runtime.inspect(S::Machine::shared_bytes).into_iter().sum();
-            self.modify(|machine| machine.set_shared_bytes_elsewhere(all - machine.shared_bytes()));
-        }
+        self.modify(|machine| machine.set_requester(requester));
         let token = RequestToken(self.next_token.replace(self.next_token.get() + 1));
         let (tx, receiver) = oneshot::channel();
         self.waiting.borrow_mut().insert(token, tx);

@@ -142,7 +142,7 @@ impl<S: Coordinator> CoordinatorShard<S> {
             let state = partition.state();
             (state.log_start_offset(), state.high_watermark())
         };
-        let coordinator = S::create(&runtime.shard.node.config, &runtime.shard.node.memory);
+        let coordinator = S::create(&runtime.shard.node.config, &runtime.shard.node.pools);
         let mut replay = Replay::<S> { coordinator, log_start_offset: start, offset: start };
         while replay.offset < end {
             let before = replay.offset;

@@ -4,7 +4,6 @@ use coordinator_core::{AppendKind, Producer};
 
 use crate::appends::{Completion, Undo};
 use crate::group::Group;
-use crate::load::offset_bytes;
 use crate::record::RecordWriter;
 use crate::request::is_too_long;
 use crate::{
@@ -127,25 +126,11 @@ impl GroupCoordinator {
     ) -> bool {
         let known = self.groups.get(group);
         let old = known.and_then(|known| known.offsets.topic(topic)?.get(&partition));
-        let old_bytes = old.map_or(0, |old| offset_bytes(group, old));
-        let new_bytes = offset_bytes(group, new);
-        let settings = &self.settings;
         // Known offsets can always be committed, in a transaction too.
-        if (old.is_none() || new_bytes > old_bytes) && self.is_shard_full() {
-            return false;
-        }
-        // Pending offsets are stored beside the committed ones, and have the same limits again.
-        let pending = &self.pending_offsets;
-        if is_transactional
-            && (pending.count >= settings.offsets_max
-                || pending.bytes + new_bytes > settings.offsets_bytes_max)
-        {
-            return false;
-        }
-        let fits = new_bytes <= old_bytes
-            || self.offsets_bytes + new_bytes - old_bytes <= settings.offsets_bytes_max;
-        let is_countable = old.is_some() || self.offsets_count < settings.offsets_max;
-        fits && is_countable && (known.is_some() || self.groups.len() < settings.groups_max)
+        let more = new.bytes().saturating_sub(old.map_or(0, CommittedOffset::bytes));
+        let pending_bytes = self.pending_offsets.bytes + new.bytes();
+        (more == 0 || self.may_store(group, more))
+            && (!is_transactional || pending_bytes <= self.settings.pending_offsets_bytes_max)
     }
 
     fn is_metadata_too_large(&self, partition: &OffsetCommitPartition) -> bool {

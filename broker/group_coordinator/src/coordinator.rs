@@ -4,10 +4,10 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use coordinator_core::{ClusterMetadata, StaticMetadata};
+use limiter::{Holder, Holding, Requester};
 
 use crate::appends::{Appends, Completion, Undo};
 use crate::group::{Context, Group};
-use crate::load::offset_bytes;
 use crate::notices::{Notices, Phase, Trigger};
 use crate::pending_offsets::PendingOffsets;
 use crate::timer::{Deadlines, Timer};
@@ -24,16 +24,11 @@ pub struct GroupCoordinator {
     pub(crate) groups: BTreeMap<Arc<str>, Group>,
     pub(crate) pending_offsets: PendingOffsets,
     pub(crate) verifications: Verifications,
-    pub(crate) offsets_count: usize,
     pub(crate) groups_by_topic: crate::topic_index::TopicIndex,
-    /// Memory used by offsets, as counted against [`Settings::offsets_bytes_max`].
-    pub(crate) offsets_bytes: usize,
-    /// Memory used by the members of all groups; valid once loading has finished.
-    pub(crate) members_bytes: usize,
-    /// Memory used by members of the shard's other coordinators.
-    pub(crate) members_bytes_elsewhere: usize,
-    /// Memory used by groups and offsets of the shard's other coordinators.
-    stored_bytes_elsewhere: usize,
+    /// What the pending offsets take of the pool of groups. They count for no client.
+    pending_holding: Option<Holding>,
+    /// The sender of the request being handled.
+    pub(crate) requester: Requester,
     pub(crate) deadlines: Deadlines,
     pub(crate) appends: Appends,
     /// The time of the event being handled; meaningless between events.
@@ -69,12 +64,9 @@ impl GroupCoordinator {
             groups: BTreeMap::new(),
             pending_offsets: PendingOffsets::default(),
             verifications: Verifications::new(),
-            offsets_count: 0,
             groups_by_topic: Default::default(),
-            offsets_bytes: 0,
-            members_bytes: 0,
-            members_bytes_elsewhere: 0,
-            stored_bytes_elsewhere: 0,
+            pending_holding: None,
+            requester: Requester::default(),
             deadlines: Deadlines::default(),
             appends: Appends::default(),
             clock: Clock::default(),
@@ -103,6 +95,8 @@ impl GroupCoordinator {
             }
         }
         self.notices.trigger = Trigger::default();
+        self.requester = Requester::default();
+        self.update_pending_holding();
         std::mem::take(&mut self.effects)
     }
 
@@ -131,34 +125,9 @@ impl GroupCoordinator {
         self.effects
     }
 
-    /// Memory used by all members, as counted against [`Settings::shard_members_bytes_max`].
-    pub fn members_bytes(&self) -> usize {
-        self.members_bytes
-    }
-
-    /// Memory used by groups and offsets, as counted against [`Settings::shard_stored_bytes_max`].
-    pub fn stored_bytes(&self) -> usize {
-        const GROUP_BYTES: usize = 1 << 10;
-        const OFFSET_BYTES: usize = 128;
-        let offsets = self.offsets_count + self.pending_offsets.count;
-        let client_bytes = self.offsets_bytes + self.pending_offsets.bytes;
-        self.groups.len() * GROUP_BYTES + offsets * OFFSET_BYTES + client_bytes
-    }
-
-    /// Sets the sum of [`Self::stored_bytes`] over the shard's other coordinators.
-    pub fn set_stored_bytes_elsewhere(&mut self, bytes: usize) {
-        self.stored_bytes_elsewhere = bytes;
-    }
-
-    /// Whether the shard's groups and offsets may not grow.
-    pub(crate) fn is_shard_full(&self) -> bool {
-        self.stored_bytes_elsewhere + self.stored_bytes() >= self.settings.shard_stored_bytes_max
-    }
-
-    /// Sets the sum of [`Self::members_bytes`] over the shard's other coordinators. Call this
-    /// before submitting a JoinGroup.
-    pub fn set_members_bytes_elsewhere(&mut self, bytes: usize) {
-        self.members_bytes_elsewhere = bytes;
+    pub(crate) fn update_pending_holding(&mut self) {
+        let (pool, bytes) = (&self.settings.groups_pool, self.pending_offsets.bytes);
+        pool.track(&mut self.pending_holding, bytes, Holder::default);
     }
 
     /// Drops the deferred responses whose requests are no longer awaited.
@@ -175,12 +144,12 @@ impl GroupCoordinator {
     /// Collects statistics. Iterates over all groups.
     pub fn stats(&self) -> Stats {
         let mut stats = Stats {
-            offsets: self.offsets_count,
             pending_appends: self.appends.pending(),
             deadlines: self.deadlines.count(),
             ..Stats::default()
         };
         for group in self.groups.values() {
+            stats.offsets += group.offsets.topics().map(|(_, it)| it.len()).sum::<usize>();
             stats.members += group.classic.members.len();
             stats.pending_members += group.classic.pending_joins.len();
             stats.members += group.modern.as_ref().map_or(0, |modern| modern.members.len());
@@ -203,29 +172,21 @@ impl GroupCoordinator {
 
     /// Panics if the state is inconsistent. Scans everything; meant for tests and the simulator.
     pub fn assert_invariants(&self) {
-        let (mut offsets, mut offsets_bytes, mut members_bytes) = (0, 0, 0);
         for (id, group) in &self.groups {
-            members_bytes += group.members_bytes();
+            group.assert_holdings();
             if let Some(modern) = &group.modern {
                 assert!(!group.has_classic_group(), "group {id} has two types");
                 modern.assert_invariants();
             }
             assert_eq!(*id, group.classic.id);
             group.classic.assert_invariants();
-            for (_, partitions) in group.offsets.topics() {
-                offsets += partitions.len();
-                offsets_bytes +=
-                    partitions.values().map(|offset| offset_bytes(id, offset)).sum::<usize>();
-            }
+            group.offsets.assert_invariants();
         }
-        assert_eq!(offsets_bytes, self.offsets_bytes, "memory of offsets");
-        assert_eq!(offsets, self.offsets_count, "counted offsets");
         self.groups_by_topic.assert_holds(
             self.groups
                 .iter()
                 .flat_map(|(id, group)| group.offsets.topics().map(move |(topic, _)| (topic, id))),
         );
-        assert_eq!(members_bytes, self.members_bytes, "memory of the members of all groups");
         let stats = self.stats();
         let timers_max = stats.members + stats.pending_members + 2 * self.groups.len() + 1;
         assert!(
@@ -387,11 +348,10 @@ impl GroupCoordinator {
             effects: &mut self.effects,
             metadata: &*self.metadata,
             topics_version: self.topics_version,
-            shard_members_bytes: self.members_bytes + self.members_bytes_elsewhere,
+            requester: &self.requester,
         };
-        let before = group.members_bytes();
         let result = f(group, &mut cx);
-        self.members_bytes = self.members_bytes - before + group.members_bytes();
+        group.update_holdings(&self.settings, &self.requester);
         self.notices.compare(phase, group, self.appends.pending() > appends);
         Some(result)
     }

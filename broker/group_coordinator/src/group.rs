@@ -17,10 +17,11 @@ use std::fmt;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use coordinator_core::ClusterMetadata;
-use coordinator_core::Session;
+use coordinator_core::{ClusterMetadata, Session};
+use limiter::Requester;
 
 use crate::appends::Appends;
+use crate::holdings::Holdings;
 use crate::member::{Member, distinct_names, pending_bytes};
 use crate::modern::ModernGroup;
 use crate::offsets::Offsets;
@@ -95,8 +96,7 @@ pub(crate) struct Context<'a> {
     pub(crate) metadata: &'a dyn ClusterMetadata,
     /// Changes whenever a topic is created, deleted or gains partitions.
     pub(crate) topics_version: i64,
-    /// Memory of the members of all groups on the shard, before this operation.
-    pub(crate) shard_members_bytes: usize,
+    pub(crate) requester: &'a Requester,
 }
 
 impl Context<'_> {
@@ -111,6 +111,7 @@ pub(crate) struct Group {
     pub(crate) classic: ClassicGroup,
     pub(crate) modern: Option<Box<ModernGroup>>,
     pub(crate) offsets: Offsets,
+    pub(crate) holdings: Holdings,
 }
 
 #[derive(Debug)]
@@ -175,6 +176,7 @@ impl Group {
             },
             modern: None,
             offsets: Offsets::default(),
+            holdings: Holdings::default(),
         }
     }
 

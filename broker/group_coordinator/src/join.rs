@@ -17,7 +17,7 @@ use crate::request::is_too_long;
 use crate::timer::Timer;
 use crate::{
     GroupCoordinator, GroupError, GroupState, GroupType, JoinGroupRequest, JoinGroupResponse,
-    Protocol, RequestToken, Response, Settings,
+    Protocol, RequestToken, Response,
 };
 
 impl GroupCoordinator {
@@ -40,9 +40,7 @@ impl GroupCoordinator {
             Some(GroupError::InvalidSessionTimeout)
         } else if is_new_group && !is_unknown_member {
             Some(GroupError::UnknownMemberId)
-        } else if existing.is_none()
-            && (self.groups.len() >= settings.groups_max || self.is_shard_full())
-        {
+        } else if existing.is_none() && !self.may_store(&request.group_id, 0) {
             Some(GroupError::GroupMaxSizeReached)
         } else {
             None
@@ -66,7 +64,7 @@ impl GroupCoordinator {
             }
             let classic = &mut group.classic;
             if !classic.has_room_for(&request.member_id, cx.settings.group_size_max)
-                || !classic.has_memory_for(&request, cx.shard_members_bytes, cx.settings)
+                || !classic.has_memory_for(&request, cx)
             {
                 classic.reject_over_limit(token, &request.member_id, cx);
                 return false;
@@ -140,17 +138,13 @@ impl ClassicGroup {
     /// Enforces memory limits that Kafka does not have. They stop clients from exhausting the
     /// node's memory by requesting ids they never use, growing their metadata or creating groups. A
     /// member that rejoins without growing is always accepted.
-    fn has_memory_for(
-        &self,
-        request: &JoinGroupRequest,
-        shard_members_bytes: usize,
-        settings: &Settings,
-    ) -> bool {
+    fn has_memory_for(&self, request: &JoinGroupRequest, cx: &Context<'_>) -> bool {
+        let settings = cx.settings;
         let holder = request.instance_id.as_ref().and_then(|id| self.static_members.get(id));
         let member = self.members.get(holder.unwrap_or(&request.member_id));
         let more = request.memory_bytes().saturating_sub(member.map_or(0, Member::memory_bytes));
         let has_room = self.members_bytes + more <= settings.members_bytes_max
-            && shard_members_bytes + more <= settings.shard_members_bytes_max;
+            && cx.may_grow_members(&self.id, more);
         let asks_for_id = request.member_id.is_empty() && request.requires_known_member_id;
         (more == 0 || has_room)
             && !(asks_for_id && self.pending_joins.len() >= settings.pending_joins_max)

@@ -18,6 +18,7 @@ mod error;
 mod expiry;
 mod fetch;
 mod group;
+mod holdings;
 mod join;
 mod load;
 mod machine;

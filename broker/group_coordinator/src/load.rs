@@ -43,7 +43,9 @@ impl GroupCoordinator {
     pub fn finish_load(&mut self, clock: Clock) -> Effects {
         self.loaded = true;
         self.clock = clock;
-        self.members_bytes = self.groups.values().map(Group::members_bytes).sum();
+        for group in self.groups.values_mut() {
+            group.update_holdings(&self.settings, &self.requester);
+        }
         let interval_ms = self.settings.offsets_retention_check_interval_ms.max(1);
         self.deadlines.arm(clock.monotonic_ms.saturating_add(interval_ms), Timer::Retention);
         let active = self
@@ -127,13 +129,11 @@ impl GroupCoordinator {
             self.groups.insert(id.clone(), Group::new(id, None));
         }
         let entry = self.groups.get_mut(group)?;
-        self.offsets_bytes += offset_bytes(group, &offset);
         let previous = entry.offsets.put(topic, partition, offset);
+        entry.update_holdings(&self.settings, &self.requester);
         if previous.is_none() {
             self.groups_by_topic.insert(entry.offsets.name_of(topic)?, &entry.classic.id);
         }
-        self.offsets_count += usize::from(previous.is_none());
-        self.offsets_bytes -= previous.as_ref().map_or(0, |old| offset_bytes(group, old));
         previous
     }
 
@@ -143,13 +143,12 @@ impl GroupCoordinator {
         topic: &str,
         partition: i32,
     ) -> Option<CommittedOffset> {
-        let offsets = &mut self.groups.get_mut(group)?.offsets;
-        let removed = offsets.remove(topic, partition);
-        if removed.is_some() && offsets.topic(topic).is_none() {
+        let entry = self.groups.get_mut(group)?;
+        let removed = entry.offsets.remove(topic, partition);
+        entry.update_holdings(&self.settings, &self.requester);
+        if removed.is_some() && entry.offsets.topic(topic).is_none() {
             self.groups_by_topic.remove(topic, group);
         }
-        self.offsets_count -= usize::from(removed.is_some());
-        self.offsets_bytes -= removed.as_ref().map_or(0, |old| offset_bytes(group, old));
         removed
     }
 
@@ -170,10 +169,4 @@ impl GroupCoordinator {
             pending,
         })
     }
-}
-
-/// The client-controlled part of an offset's memory. The group id is counted with each offset,
-/// because a group may have only one.
-pub(crate) fn offset_bytes(group: &str, offset: &CommittedOffset) -> usize {
-    group.len() + offset.metadata.as_ref().map_or(0, |metadata| metadata.len())
 }

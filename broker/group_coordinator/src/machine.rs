@@ -6,6 +6,7 @@ use coordinator_core::{
     Clock, ClusterMetadata, MetadataDelta, Producer, RecordError, ReplayedRecord, RequestPolicy,
     RequestToken, StateMachine,
 };
+use limiter::Requester;
 
 use crate::{
     AssignmentInput, GroupCoordinator, GroupError, Request, Response, TransactionRef, Units,
@@ -45,14 +46,11 @@ impl StateMachine for GroupCoordinator {
         let timed = RequestPolicy { has_commit_timeout: true, ..untimed };
         match request {
             // Joins and syncs wait for other members, and the group's own timers bound them.
-            Request::JoinGroup(_) => {
-                RequestPolicy { may_append: true, uses_shared_memory: true, ..untimed }
+            Request::JoinGroup(_) | Request::SyncGroup(_) => {
+                RequestPolicy { may_append: true, ..untimed }
             }
-            Request::SyncGroup(_) => RequestPolicy { may_append: true, ..untimed },
             Request::Heartbeat(_) => untimed,
-            Request::GroupHeartbeat(_) => {
-                RequestPolicy { may_append: true, uses_shared_memory: true, ..timed }
-            }
+            Request::GroupHeartbeat(_) => RequestPolicy { may_append: true, ..timed },
             Request::CheckShareGroup { create, .. } => {
                 RequestPolicy { may_append: *create, ..timed }
             }
@@ -119,12 +117,8 @@ impl StateMachine for GroupCoordinator {
         GroupCoordinator::retain_responses(self, is_waited_for);
     }
 
-    fn shared_bytes(&self) -> usize {
-        self.members_bytes()
-    }
-
-    fn set_shared_bytes_elsewhere(&mut self, bytes: usize) {
-        self.set_members_bytes_elsewhere(bytes);
+    fn set_requester(&mut self, requester: Requester) {
+        self.requester = requester;
     }
 
     fn unload(self) -> Effects {

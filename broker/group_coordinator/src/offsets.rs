@@ -4,6 +4,11 @@ use std::collections::BTreeMap;
 use std::ops::Bound;
 use std::sync::Arc;
 
+/// The memory of an offset without its metadata.
+const OFFSET_BYTES: usize = 128;
+/// The memory of a topic without its name: the first node of its tree has room for eleven offsets.
+const TOPIC_BYTES: usize = 896;
+
 /// One committed offset.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CommittedOffset {
@@ -20,6 +25,10 @@ pub struct CommittedOffset {
 }
 
 impl CommittedOffset {
+    pub(crate) fn bytes(&self) -> usize {
+        OFFSET_BYTES + self.metadata.as_ref().map_or(0, |metadata| metadata.len())
+    }
+
     /// False if the offset was committed for an earlier, deleted topic of the same name.
     pub(crate) fn is_of_topic(&self, topic_id: &[u8; 16]) -> bool {
         const UNKNOWN: [u8; 16] = [0; 16];
@@ -31,9 +40,20 @@ impl CommittedOffset {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Offsets {
     topics: BTreeMap<Arc<str>, BTreeMap<i32, CommittedOffset>>,
+    bytes: usize,
 }
 
 impl Offsets {
+    pub(crate) fn bytes(&self) -> usize {
+        self.bytes
+    }
+
+    pub(crate) fn assert_invariants(&self) {
+        let topics = self.topics.keys().map(|name| TOPIC_BYTES + name.len());
+        let offsets = self.topics.values().flat_map(BTreeMap::values).map(CommittedOffset::bytes);
+        assert_eq!(self.bytes, topics.chain(offsets).sum::<usize>(), "memory of offsets");
+    }
+
     pub(crate) fn is_empty(&self) -> bool {
         self.topics.is_empty()
     }
@@ -64,17 +84,20 @@ impl Offsets {
         partition: i32,
         offset: CommittedOffset,
     ) -> Option<CommittedOffset> {
-        match self.topics.get_mut(topic) {
-            Some(partitions) => partitions.insert(partition, offset),
-            None => self.topics.entry(Arc::from(topic)).or_default().insert(partition, offset),
-        }
+        self.bytes += offset.bytes();
+        let Some(partitions) = self.topics.get_mut(topic) else {
+            self.bytes += TOPIC_BYTES + topic.len();
+            return self.topics.entry(Arc::from(topic)).or_default().insert(partition, offset);
+        };
+        partitions.insert(partition, offset).inspect(|old| self.bytes -= old.bytes())
     }
 
     pub(crate) fn remove(&mut self, topic: &str, partition: i32) -> Option<CommittedOffset> {
         let partitions = self.topics.get_mut(topic)?;
-        let removed = partitions.remove(&partition);
+        let removed = partitions.remove(&partition).inspect(|old| self.bytes -= old.bytes());
         if partitions.is_empty() {
             self.topics.remove(topic);
+            self.bytes -= TOPIC_BYTES + topic.len();
         }
         removed
     }

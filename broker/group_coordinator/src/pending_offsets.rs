@@ -11,7 +11,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use crate::CommittedOffset;
-use crate::load::offset_bytes;
 
 /// A group id, a topic name and a partition index.
 pub(crate) type OffsetKey = (Arc<str>, Arc<str>, i32);
@@ -24,8 +23,8 @@ pub(crate) type Pending = Vec<(i64, CommittedOffset)>;
 pub(crate) struct PendingOffsets {
     by_key: BTreeMap<OffsetKey, Pending>,
     by_producer: BTreeMap<i64, BTreeSet<OffsetKey>>,
-    /// The number of offsets and their memory, as counted against the limits on offsets.
-    pub(crate) count: usize,
+    /// The number of offsets and their memory.
+    count: usize,
     pub(crate) bytes: usize,
 }
 
@@ -60,7 +59,7 @@ impl PendingOffsets {
         let previous = self.by_key.remove(&key).unwrap_or_default();
         for (producer, offset) in &previous {
             self.count -= 1;
-            self.bytes -= offset_bytes(&key.0, offset);
+            self.bytes -= key.0.len() + offset.bytes();
             let keys = self.by_producer.entry(*producer).or_default();
             keys.remove(&key);
             if keys.is_empty() {
@@ -69,7 +68,7 @@ impl PendingOffsets {
         }
         for (producer, offset) in &pending {
             self.count += 1;
-            self.bytes += offset_bytes(&key.0, offset);
+            self.bytes += key.0.len() + offset.bytes();
             self.by_producer.entry(*producer).or_default().insert(key.clone());
         }
         if !pending.is_empty() {

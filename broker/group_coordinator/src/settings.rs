@@ -7,11 +7,12 @@
 use std::sync::Arc;
 
 use coordinator_core::ClusterMetadata;
+use limiter::Pool;
 
 use crate::GroupType;
 
 /// The `group.*` and `offsets.*` keys.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug)]
 pub struct Settings {
     /// `group.initial.rebalance.delay.ms`
     pub initial_rebalance_delay_ms: i32,
@@ -27,16 +28,12 @@ pub struct Settings {
     pub pending_joins_max: usize,
     /// Maximum memory of one group's members, including pending members; not configurable.
     pub members_bytes_max: usize,
-    /// Maximum memory of the members of all groups on a shard; follows the memory budget.
-    pub shard_members_bytes_max: usize,
-    /// Maximum memory of the groups and offsets on a shard; follows the memory budget.
-    pub shard_stored_bytes_max: usize,
-    /// Maximum groups per coordinator; not configurable.
-    pub groups_max: usize,
-    /// Maximum committed offsets per coordinator; not configurable.
-    pub offsets_max: usize,
-    /// Maximum memory of offset metadata and group ids per coordinator; not configurable.
-    pub offsets_bytes_max: usize,
+    /// The memory of the members of all groups on the node.
+    pub members_pool: Pool,
+    /// The memory of the groups and offsets on the node.
+    pub groups_pool: Pool,
+    /// Maximum memory of the offsets of open transactions per coordinator; not configurable.
+    pub pending_offsets_bytes_max: usize,
     /// `offset.metadata.max.bytes`, counted in UTF-16 units as Kafka does
     pub offset_metadata_max: usize,
     /// `offsets.retention.minutes`
@@ -138,11 +135,9 @@ impl Default for Settings {
             session_timeout_ms_max: 1_800_000,
             pending_joins_max: 10_000,
             members_bytes_max: 32 << 20,
-            shard_members_bytes_max: 128 << 20,
-            shard_stored_bytes_max: usize::MAX,
-            groups_max: 20_000,
-            offsets_max: 500_000,
-            offsets_bytes_max: 64 << 20,
+            members_pool: Pool::of_bytes(usize::MAX),
+            groups_pool: Pool::of_bytes(usize::MAX),
+            pending_offsets_bytes_max: 64 << 20,
             offset_metadata_max: 4096,
             offsets_retention_ms: 7 * 24 * 60 * 60 * 1000,
             offsets_retention_check_interval_ms: 600_000,

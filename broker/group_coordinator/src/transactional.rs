@@ -9,6 +9,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use coordinator_core::{AppendKind, Marker, Producer, RecordError};
+use limiter::Requester;
 
 use crate::appends::{Completion, Undo};
 use crate::commit::all_failed;
@@ -32,6 +33,7 @@ pub struct TransactionRef {
 /// A commit that waits for the transaction coordinator.
 #[derive(Debug)]
 pub(crate) struct Verification {
+    requester: Requester,
     transaction: TransactionRef,
     request: OffsetCommitRequest,
     /// A marker may have ended the transaction since the call began.
@@ -54,12 +56,15 @@ impl GroupCoordinator {
             return self.respond(token, Response::OffsetCommit(failed));
         }
         self.effects.calls.push(Call::VerifyTransaction(token, transaction.clone()));
-        self.verifications.insert(token, Verification { transaction, request, is_outdated: false });
+        let requester = self.requester.clone();
+        let verification = Verification { requester, transaction, request, is_outdated: false };
+        self.verifications.insert(token, verification);
     }
 
     pub(crate) fn transaction_verified(&mut self, token: RequestToken, error: Option<GroupError>) {
         let Some(verification) = self.verifications.remove(&token) else { return };
-        let Verification { transaction, request, is_outdated } = verification;
+        let Verification { requester, transaction, request, is_outdated } = verification;
+        self.requester = requester;
         match error {
             Some(error) => self.respond(token, Response::OffsetCommit(all_failed(request, error))),
             None if is_outdated => self.verify_transaction(token, transaction, request),
@@ -104,8 +109,12 @@ impl GroupCoordinator {
         producer: i64,
         offset: CommittedOffset,
     ) -> Pending {
-        self.groups.entry(key.0.clone()).or_insert_with(|| Group::new(key.0.clone(), None));
-        self.pending_offsets.push(key, producer, offset)
+        let create = || Group::new(key.0.clone(), None);
+        let group = self.groups.entry(key.0.clone()).or_insert_with(create);
+        group.update_holdings(&self.settings, &self.requester);
+        let previous = self.pending_offsets.push(key, producer, offset);
+        self.update_pending_holding();
+        previous
     }
 
     /// Applies or discards a producer's pending offsets, and returns the undo entries.

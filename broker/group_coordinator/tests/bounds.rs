@@ -3,7 +3,9 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use coordinator_core::StateMachine;
 use group_coordinator::*;
+use limiter::{Holder, Pool, Requester};
 
 use crate::world;
 use crate::world::{World, commit, join, offsets_of};
@@ -70,8 +72,9 @@ fn a_member_over_the_group_memory_limit_is_rejected_and_the_others_stay() {
 }
 
 #[test]
-fn groups_share_the_shard_memory_limit_and_existing_members_can_rejoin() {
-    let mut world = World::new(Settings { shard_members_bytes_max: 8_000, ..Settings::default() });
+fn groups_share_the_memory_limit_and_existing_members_can_rejoin() {
+    let mut world =
+        World::new(Settings { members_pool: Pool::of_items(8_000), ..Settings::default() });
     let id = joined(&mut world, "g1", "a", "").member_id;
     assert_eq!(joined(&mut world, "g1", "a", &id).error, None);
     let uuid = world.uuid();
@@ -80,10 +83,10 @@ fn groups_share_the_shard_memory_limit_and_existing_members_can_rejoin() {
     let token = world.request(Request::JoinGroup(large));
     assert_eq!(join_response(&mut world, token).error, Some(GroupError::GroupMaxSizeReached));
     assert_eq!(world.coordinator.groups(), 1, "a rejected join creates no group");
-    world.coordinator.set_members_bytes_elsewhere(8_000);
+    let elsewhere = world.settings.members_pool.hold(8_000, Holder::default());
     assert_eq!(joined(&mut world, "g2", "b", "").error, Some(GroupError::GroupMaxSizeReached));
     assert_eq!(joined(&mut world, "g1", "a", &id).error, None);
-    world.coordinator.set_members_bytes_elsewhere(0);
+    drop(elsewhere);
     assert_eq!(joined(&mut world, "g2", "b", "").error, Some(GroupError::MemberIdRequired));
     world.coordinator.assert_invariants();
     world.restart();
@@ -158,7 +161,8 @@ fn tombstones_are_written_in_appends_that_fit_small_batches() {
 
 #[test]
 fn at_the_group_limit_new_groups_are_rejected_and_existing_ones_are_served() {
-    let mut world = World::new(Settings { groups_max: 2, ..Settings::default() });
+    let mut world =
+        World::new(Settings { groups_pool: Pool::of_items(3_500), ..Settings::default() });
     assert_eq!(joined(&mut world, "g1", "c", "").error, Some(GroupError::MemberIdRequired));
     assert_eq!(committed(&mut world, commit("g2", "", -1, 5)), None);
     assert_eq!(joined(&mut world, "g3", "c", "").error, Some(GroupError::GroupMaxSizeReached));
@@ -173,7 +177,8 @@ fn at_the_group_limit_new_groups_are_rejected_and_existing_ones_are_served() {
 
 #[test]
 fn at_the_offset_limit_existing_offsets_can_still_be_updated() {
-    let mut world = World::new(Settings { offsets_max: 1, ..Settings::default() });
+    let mut world =
+        World::new(Settings { groups_pool: Pool::of_items(2_100), ..Settings::default() });
     assert_eq!(committed(&mut world, commit("g", "", -1, 5)), None);
     let mut other = commit("g", "", -1, 5);
     other.topics[0].name = Arc::from("another");
@@ -181,4 +186,25 @@ fn at_the_offset_limit_existing_offsets_can_still_be_updated() {
     assert_eq!(committed(&mut world, commit("g", "", -1, 6)), None);
     assert_eq!(offsets_of(&mut world, "g").into_values().collect::<Vec<_>>(), [6]);
     assert_eq!(world.log.len(), 2, "the rejected commit was not written");
+}
+
+#[test]
+fn abandoned_groups_stop_only_their_application_also_after_a_restart() {
+    let pool = Pool::of_bytes(400_000);
+    let mut world = World::new(Settings { groups_pool: pool.clone(), ..Settings::default() });
+    let stores = |world: &mut World, group: &str| {
+        let client_id = format!("consumer-{group}-1").into();
+        world.coordinator.set_requester(Requester { user: "ANONYMOUS".into(), client_id });
+        committed(world, commit(group, "", -1, 5)).is_none()
+    };
+    let stored = (0..1_000).take_while(|n| stores(&mut world, &format!("job-{n}"))).count();
+    assert!((190..200).contains(&stored), "{stored}");
+    for other in ["billing", "audit"] {
+        assert!(stores(&mut world, other) && stores(&mut world, "job-0"));
+        assert!(!stores(&mut world, "job-999"));
+        world.restart();
+    }
+    assert_eq!(world.coordinator.groups(), stored + 2);
+    world.wait(8 * 24 * 3_600_000);
+    assert_eq!(pool.used(), 0);
 }

@@ -152,7 +152,7 @@ fn a_marker_that_the_log_rejects_is_undone() {
 
 #[test]
 fn pending_offsets_count_against_the_limit() {
-    let world = &mut World::new(Settings { offsets_max: 2, ..Settings::default() });
+    let world = &mut World::new(Settings { pending_offsets_bytes_max: 300, ..Settings::default() });
     commit_in_transaction(world, 1, 10);
     commit_in_transaction(world, 2, 20);
     begin_commit(world, 3, 0, 30);

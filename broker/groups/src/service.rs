@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use cluster::ClusterShard;
 use config::NodeConfig;
-use context::{MemoryBudget, MemoryShare};
+use context::pools::Pools;
 use coordinator_runtime::{
     CallContext, Coordinator, CoordinatorRuntime, RuntimeError, TopicSettings,
 };
@@ -85,7 +85,7 @@ impl Coordinator for GroupService {
         }
     }
 
-    fn create(config: &NodeConfig, memory: &MemoryBudget) -> GroupCoordinator {
+    fn create(config: &NodeConfig, pools: &Pools) -> GroupCoordinator {
         let ms = |duration: Duration| i64::try_from(duration.as_millis()).unwrap_or(i64::MAX);
         let text = |key| config.values.get(key).unwrap_or_default().trim().to_lowercase();
         let policy = text("group.consumer.migration.policy");
@@ -104,18 +104,10 @@ impl Coordinator for GroupService {
             allows_upgrade: matches!(&*policy, "upgrade" | "bidirectional"),
             allows_downgrade: matches!(&*policy, "downgrade" | "bidirectional"),
             regex_refresh_interval_ms: refresh_ms.unwrap_or(defaults.regex_refresh_interval_ms),
-            shard_members_bytes_max: memory.client_items_max(1, defaults.shard_members_bytes_max),
-            shard_stored_bytes_max: memory.shard_bytes(MemoryShare::ClientState),
+            members_pool: pools.group_members.clone(),
+            groups_pool: pools.groups.clone(),
             ..defaults
         }))
-    }
-
-    fn stored_bytes(machine: &GroupCoordinator) -> usize {
-        machine.stored_bytes()
-    }
-
-    fn set_stored_bytes_elsewhere(machine: &mut GroupCoordinator, bytes: usize) {
-        machine.set_stored_bytes_elsewhere(bytes);
     }
 
     async fn perform(&self, context: CallContext, call: Call) -> CallResult {

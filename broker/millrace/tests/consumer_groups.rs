@@ -355,10 +355,11 @@ fn a_corrupt_record_loses_one_offset_and_the_coordinator_still_loads() {
 }
 
 #[test]
-fn member_metadata_of_all_groups_stays_within_the_shards_memory_limit() {
+fn member_metadata_of_all_groups_stays_within_a_16th_of_the_budget() {
     const METADATA_BYTES: usize = 30 << 20;
     let data = tempfile::tempdir().unwrap();
-    let node = Node::start(data.path(), 1, NO_DELAY);
+    let node =
+        Node::start(data.path(), 1, &[NO_DELAY, &["millrace.memory.bytes=2147483648"]].concat());
     let mut connection = node.connect();
     find(&mut connection, "g");
     let mut join = |group: usize| {

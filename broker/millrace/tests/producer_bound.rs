@@ -87,3 +87,15 @@ fn state_older_than_the_retry_window_makes_room_and_is_logged() {
     assert!((1..=40).contains(&states), "{states} states");
     log.wait_for("evicted idle producer state");
 }
+
+#[test]
+fn a_topic_that_fills_the_bound_is_named_and_leaves_room_for_another() {
+    let data = tempfile::tempdir().unwrap();
+    let node = Node::start(data.path(), 1, &[BOUND]);
+    for topic in ["t", "other"] {
+        create(&node, topic, 1, &[("retention.ms", "-1")]);
+    }
+    assert_bounded_without_duplicates(&mut node.connect());
+    assert_eq!(produce(&mut node.connect(), "other", [0], &batch(10, Some(200))), [0]);
+    crate::access::pools::wait_for_warning(&node, r#"holder is topic "t" (100%)"#);
+}

@@ -63,6 +63,11 @@ impl ProducerBudget {
         self.audited.is_some() && self.states() < self.states_max + self.spared
     }
 
+    /// The states that count against the bound.
+    pub fn counted_states(&self) -> usize {
+        self.states().saturating_sub(self.spared)
+    }
+
     /// Records one more state.
     pub fn add(&mut self) {
         self.added += 1;

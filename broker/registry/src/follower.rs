@@ -1,14 +1,16 @@
 //! This node's copy of the registry's state.
 //!
 //! A thread catches up with `_schemas` when a request asks for it, once for all requests that are
-//! waiting. It does not poll, so an idle registry costs nothing.
+//! waiting. It polls only while the registry is nearly full, so an idle one costs nothing.
 
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
+use context::pools::PoolUsage;
 use http_server::Broker;
 use registry_log::{Entry, Store};
 
+use crate::capacity::Capacity;
 use crate::error::ApiError;
 use crate::topic::{SchemasTopic, Snapshot, TopicError};
 
@@ -17,6 +19,8 @@ pub(crate) const REQUEST_TIMEOUT: Duration = Duration::from_secs(15);
 pub(crate) const RETRY_BACKOFF: Duration = Duration::from_millis(50);
 /// For so long after a catch-up, a schema is served by its id without another.
 const RECENT: Duration = Duration::from_millis(100);
+/// How soon the warning about a nearly full registry follows a deletion on another node.
+const WARNING_INTERVAL: Duration = Duration::from_secs(10);
 
 pub(crate) struct Follower {
     broker: Broker,
@@ -112,12 +116,14 @@ impl Follower {
 
     fn run_loop(&self) {
         let (mut topic, mut snapshot) = (SchemasTopic::new(&self.broker), Snapshot::default());
+        let mut warned_percent = None;
         loop {
             let is_idle = |it: &mut State| {
                 it.completed == it.requested || it.wanted_until < Some(Instant::now())
             };
-            let waited = self.requested.wait_while(self.lock(), is_idle);
-            let number = waited.unwrap_or_else(PoisonError::into_inner).requested;
+            let pause = warned_percent.map_or(Duration::MAX, |_| WARNING_INTERVAL);
+            let waited = self.requested.wait_timeout_while(self.lock(), pause, is_idle);
+            let number = waited.unwrap_or_else(PoisonError::into_inner).0.requested;
             let started = Instant::now();
             let result = topic.catch_up(&mut snapshot);
             let mut state = self.lock();
@@ -134,10 +140,27 @@ impl Follower {
             state.error = result.err();
             drop(state);
             self.completed.notify_all();
+            warned_percent = self.report_usage(&snapshot.store, warned_percent);
             if is_failed {
                 std::thread::sleep(RETRY_BACKOFF);
             }
         }
+    }
+
+    /// Updates the health warning, and returns its percentage.
+    fn report_usage(&self, store: &Store, warned_percent: Option<usize>) -> Option<usize> {
+        let node = self.broker.node();
+        let usage = PoolUsage {
+            name: "schemas",
+            used: store.bytes(),
+            limit: Capacity::of(node.memory.total_bytes()).state_bytes,
+            remedy: "delete unused versions permanently, or raise millrace.memory.bytes",
+        };
+        let percent = usage.is_nearly_full().then(|| usage.percent());
+        if percent != warned_percent {
+            usage.report(&node.warnings, || usage.largest("subject", store.bytes_by_pattern()));
+        }
+        percent
     }
 
     fn lock(&self) -> MutexGuard<'_, State> {

@@ -3,6 +3,8 @@
 //! They apply to planned changes only. A store loads whatever the log holds, and one that exceeds
 //! a limit still accepts every change that does not make it larger.
 
+use limiter::{name_pattern, room_for};
+
 use crate::entry::{Entry, Settings, Version};
 use crate::error::RegistryError;
 use crate::store::Store;
@@ -43,10 +45,22 @@ pub fn check_capacity(
     if after.context_count() > store.context_count().max(CONTEXTS_MAX) {
         return Err(RegistryError::TooManyContexts { max: CONTEXTS_MAX });
     }
-    if after.bytes() > store.bytes().max(bytes_max) {
+    if after.bytes() > store.bytes().max(bytes_max)
+        && after.bytes() - store.bytes() > reserved_room(store, entries, bytes_max)
+    {
         return Err(RegistryError::Full { bytes_max });
     }
     Ok(())
+}
+
+/// What a full registry has left for a new version, unless subjects like its own have filled it.
+fn reserved_room(store: &Store, entries: &[Entry], bytes_max: usize) -> usize {
+    let room = entries.iter().find_map(|entry| {
+        let Entry::Schema { value: Some(new), .. } = entry else { return None };
+        let held = store.bytes_by_pattern().get(&name_pattern(&new.subject)).copied();
+        Some(room_for(held.unwrap_or(0), store.bytes(), bytes_max))
+    });
+    room.unwrap_or(0)
 }
 
 fn annotation_bytes(version: &Version) -> usize {

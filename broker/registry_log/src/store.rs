@@ -6,6 +6,7 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 use std::sync::Arc;
 
 use imbl::{OrdMap, OrdSet};
+use limiter::name_pattern;
 
 use crate::capacity::{config_bytes, named_bytes, version_bytes};
 use crate::context::Context;
@@ -54,6 +55,15 @@ impl Store {
     /// An estimate of the memory that the state takes. It is the same on every node.
     pub fn bytes(&self) -> usize {
         self.bytes
+    }
+
+    /// The memory of the versions, by the pattern of their subjects. Visits every version.
+    pub fn bytes_by_pattern(&self) -> OrdMap<String, usize> {
+        let mut sums = OrdMap::new();
+        for version in self.versions.values() {
+            *sums.entry(name_pattern(&version.subject)).or_default() += version_bytes(version);
+        }
+        sums
     }
 
     pub(crate) fn context_count(&self) -> usize {

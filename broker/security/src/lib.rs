@@ -23,7 +23,8 @@ pub use image::{SecurityImage, SecurityRecord};
 pub use operation::{Operation, OperationSet, Resource, ResourceType};
 pub use principal::{Identity, InvalidPrincipal, NAME_BYTES_MAX, Principal};
 pub use quota::{
-    EntityName, InvalidQuota, Quota, QuotaBuckets, QuotaEntity, QuotaKind, QuotaValue, Quotas,
+    Balance, EntityName, InvalidQuota, Quota, QuotaBuckets, QuotaEntity, QuotaKind, QuotaValue,
+    Quotas,
 };
 pub use roles::Roles;
 pub use scram::{BootstrapUser, InvalidBootstrapUser, ScramCredential, ScramMechanism};

@@ -11,6 +11,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use config::ShareGroupConfig;
+use limiter::{Holding, Requester};
 use metadata::PartitionId;
 use replica::{ReadError, WatchId};
 use runtime::sync::{Notify, Semaphore};
@@ -20,10 +21,6 @@ use share_coordinator::{PartitionSettings, SharePartition, ShareState};
 
 use crate::{ShareGroupError, ShareShard, persistence};
 
-/// Maximum share partitions on one shard.
-const HOSTED_MAX: usize = 100_000;
-/// The memory of a share partition with few records in flight.
-const HOSTED_BYTES: usize = 1 << 10;
 /// The assumed size of a record until some have been read.
 const RECORD_BYTES_INITIAL: usize = 1024;
 
@@ -53,6 +50,7 @@ pub(crate) struct Hosted {
     /// Identifies the last event that may have made records acquirable; unique on the shard.
     last_wake: Cell<u64>,
     last_used: Cell<Instant>,
+    _holding: Holding,
 }
 
 impl Hosted {
@@ -83,7 +81,10 @@ impl Hosted {
             return Ok(hosted);
         }
         let mut all = shard.hosted.borrow_mut();
-        if all.len() >= shard.context.node.memory.client_items_max(HOSTED_BYTES, HOSTED_MAX) {
+        // The members of a group share it, so it counts for no client.
+        let holder = || Requester::default().holder_of(group_id);
+        let pool = &shard.context.node.pools.share_partitions;
+        if !pool.admits(1, holder) {
             return Err(ShareGroupError::TooManyPartitions);
         }
         let hosted = Rc::new(Hosted {
@@ -104,6 +105,7 @@ impl Hosted {
             stored: Notify::new(),
             last_wake: Cell::new(shard.watcher.next_watch()),
             last_used: Cell::new(Instant::now()),
+            _holding: pool.hold(1, holder()),
         });
         all.insert((id, group_id.clone()), Rc::downgrade(&hosted));
         shard.context.metrics.share_partitions.set(all.len() as u64);

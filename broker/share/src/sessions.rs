@@ -7,6 +7,7 @@ use std::rc::Rc;
 
 use context::Sharded;
 use coordinator_core::partition_of;
+use limiter::Requester;
 use runtime::shards::ShardId;
 use share_coordinator::{INITIAL_EPOCH, PartitionKey, SessionError, SessionFetch};
 
@@ -18,6 +19,7 @@ impl ShareShard {
     pub async fn session_fetch(
         self: &Rc<Self>,
         member: &Member,
+        requester: Requester,
         connection_id: u64,
         epoch: i32,
         requested: Vec<PartitionKey>,
@@ -32,10 +34,8 @@ impl ShareShard {
             if epoch != INITIAL_EPOCH {
                 return std::future::ready(sessions.fetch(&key, epoch, requested, &forgotten));
             }
-            let shards = there.context.node.metrics.shards.iter();
-            let on_node: usize = shards.map(|it| it.share_sessions.get() as usize).sum();
-            let sessions_max = there.config.sessions_max.saturating_sub(on_node - sessions.count());
-            let opened = sessions.open(key, connection_id, requested, sessions_max);
+            let holder = requester.holder_of(&key.0);
+            let opened = sessions.open(key, connection_id, requested, holder);
             there.context.metrics.share_sessions.set(sessions.count() as u64);
             std::future::ready(opened)
         };

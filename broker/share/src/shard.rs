@@ -71,8 +71,11 @@ impl ShareShard {
     /// The layer above `groups`. The caller subscribes [`Self::coordinators`] to images.
     pub fn new(cluster: &ClusterShard, groups: &Rc<GroupShard>) -> Rc<ShareShard> {
         let replicas = &cluster.replicas;
-        let session_partitions =
-            replicas.shard.node.memory.client_items_max(2 * size_of::<PartitionKey>(), usize::MAX);
+        let pools = &replicas.shard.node.pools;
+        let sessions = ShareSessions::new(
+            pools.share_sessions.clone(),
+            pools.share_session_partitions.clone(),
+        );
         let shard = groups.router().register(ShareShard {
             coordinators: ShareStateShard::new(cluster, ShareStateService),
             groups: groups.clone(),
@@ -89,7 +92,7 @@ impl ShareShard {
             metadata_writer: cluster.metadata_writer.clone(),
             config: ShareNodeConfig::of(&replicas.shard.node.config.values),
             hosted: RefCell::default(),
-            sessions: RefCell::new(ShareSessions::within(session_partitions)),
+            sessions: RefCell::new(sessions),
             session_connections: RefCell::default(),
             dead_letter_log: LogRateLimiter::default(),
             topic_creation_log: LogRateLimiter::default(),

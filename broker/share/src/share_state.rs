@@ -3,7 +3,7 @@
 use std::convert::Infallible;
 
 use config::{NodeConfig, ShareNodeConfig};
-use context::MemoryBudget;
+use context::pools::Pools;
 use coordinator_runtime::{
     CallContext, Coordinator, CoordinatorRuntime, RuntimeError, TopicSettings,
 };
@@ -43,7 +43,7 @@ impl Coordinator for ShareStateService {
         }
     }
 
-    fn create(_: &NodeConfig, _: &MemoryBudget) -> ShareCoordinator {
+    fn create(_: &NodeConfig, _: &Pools) -> ShareCoordinator {
         ShareCoordinator::default()
     }
 

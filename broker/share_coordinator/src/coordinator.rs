@@ -48,7 +48,6 @@ impl StateMachine for ShareCoordinator {
             has_commit_timeout: true,
             // A write that changes nothing is already durable under any leader.
             confirms_leadership: !matches!(request, Request::Write { .. }),
-            uses_shared_memory: false,
         }
     }
 

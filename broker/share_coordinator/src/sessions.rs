@@ -9,13 +9,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use limiter::{Holder, Holding, Pool};
+
 use crate::PartitionKey;
 
 pub const INITIAL_EPOCH: i32 = 0;
 pub const FINAL_EPOCH: i32 = -1;
-
-/// Maximum partitions in all sessions of one shard.
-const PARTITIONS_MAX: usize = 1_000_000;
 
 /// Group id and member id.
 type SessionKey = (Arc<str>, Arc<str>);
@@ -44,48 +43,49 @@ struct Session<Connection> {
     connection: Connection,
     next_epoch: i32,
     partitions: BTreeSet<PartitionKey>,
+    slot: Holding,
+    held_partitions: Holding,
 }
 
 #[derive(Debug)]
 pub struct ShareSessions<Connection> {
     sessions: BTreeMap<SessionKey, Session<Connection>>,
-    partitions: usize,
-    partitions_max: usize,
-}
-
-impl<Connection> Default for ShareSessions<Connection> {
-    fn default() -> Self {
-        ShareSessions { sessions: BTreeMap::new(), partitions: 0, partitions_max: PARTITIONS_MAX }
-    }
+    slots: Pool,
+    partitions: Pool,
 }
 
 impl<Connection: PartialEq> ShareSessions<Connection> {
-    /// Sessions with at most `partitions_max` partitions in total, if that is below the default.
-    pub fn within(partitions_max: usize) -> Self {
-        ShareSessions { partitions_max: partitions_max.min(PARTITIONS_MAX), ..Self::default() }
+    /// Sessions that count against the node's pools of sessions and of their partitions.
+    pub fn new(slots: Pool, partitions: Pool) -> Self {
+        ShareSessions { sessions: BTreeMap::new(), slots, partitions }
     }
 
     pub fn count(&self) -> usize {
         self.sessions.len()
     }
 
-    /// Opens a session, or replaces the member's current one. `sessions_max` limits new sessions.
+    /// Opens a session, or replaces the member's current one.
     pub fn open(
         &mut self,
         key: SessionKey,
         connection: Connection,
         partitions: Vec<PartitionKey>,
-        sessions_max: usize,
+        holder: Holder,
     ) -> Result<SessionFetch, SessionError> {
         let is_replacement = self.close(&key).is_some();
-        if !is_replacement && self.sessions.len() >= sessions_max {
+        if !is_replacement && !self.slots.admits(1, || holder.clone()) {
             return Err(SessionError::LimitReached);
         }
-        if self.partitions + partitions.len() > self.partitions_max {
+        if !self.partitions.admits(partitions.len(), || holder.clone()) {
             return Err(SessionError::LimitReached);
         }
-        let session =
-            Session { connection, next_epoch: INITIAL_EPOCH, partitions: BTreeSet::new() };
+        let session = Session {
+            connection,
+            next_epoch: INITIAL_EPOCH,
+            partitions: BTreeSet::new(),
+            slot: self.slots.hold(1, holder.clone()),
+            held_partitions: self.partitions.hold(0, holder),
+        };
         self.sessions.insert(key.clone(), session);
         self.fetch(&key, INITIAL_EPOCH, partitions, &[])
     }
@@ -101,15 +101,15 @@ impl<Connection: PartialEq> ShareSessions<Connection> {
         let session = self.sessions.get_mut(key).ok_or(SessionError::NotFound)?;
         let mut added = BTreeSet::from_iter(requested);
         added.retain(|partition| !session.partitions.contains(partition));
-        if self.partitions + added.len() > self.partitions_max {
+        if !self.partitions.admits(added.len(), || session.slot.holder()) {
             return Err(SessionError::LimitReached);
         }
         session.advance(epoch)?;
-        self.partitions += added.len();
         session.partitions.extend(&added);
         for partition in forgotten {
-            self.partitions -= usize::from(session.partitions.remove(partition));
+            session.partitions.remove(partition);
         }
+        session.held_partitions.resize(session.partitions.len());
         let mut partitions = Vec::from_iter(session.partitions.iter().copied());
         let first = (epoch.max(0) as usize).checked_rem(partitions.len()).unwrap_or(0);
         partitions.rotate_left(first);
@@ -128,9 +128,7 @@ impl<Connection: PartialEq> ShareSessions<Connection> {
 
     /// Closes a session and returns its partitions.
     pub fn close(&mut self, key: &SessionKey) -> Option<BTreeSet<PartitionKey>> {
-        let session = self.sessions.remove(key)?;
-        self.partitions -= session.partitions.len();
-        Some(session.partitions)
+        Some(self.sessions.remove(key)?.partitions)
     }
 
     /// Closes the sessions that a connection has opened, and returns them with their partitions.
@@ -139,8 +137,7 @@ impl<Connection: PartialEq> ShareSessions<Connection> {
         closed: &Connection,
     ) -> Vec<(SessionKey, BTreeSet<PartitionKey>)> {
         let sessions = self.sessions.extract_if(.., |_, session| session.connection == *closed);
-        let sessions = sessions.map(|(key, session)| (key, session.partitions));
-        sessions.inspect(|(_, partitions)| self.partitions -= partitions.len()).collect()
+        sessions.map(|(key, session)| (key, session.partitions)).collect()
     }
 }
 

@@ -1,14 +1,15 @@
 //! Serves GetTelemetrySubscriptions and PushTelemetry: paces each client instance and exports what
 //! it pushes.
 //!
-//! Invariants: there are at most `INSTANCES_MAX` instances and [`Limits::series_max`] series. Each
-//! instance has one entry in the expiry queue.
+//! Invariants: there are at most `INSTANCES_MAX` instances. Each has one entry in the expiry queue,
+//! and holds its series in [`Limits::series`].
 //!
 //! Source: Kafka's `ClientMetricsManager`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use limiter::{Holding, Pool, Requester};
 use record::{Codec, CodecError, Decompressor};
 
 use crate::export::{Series, Snapshot};
@@ -21,11 +22,11 @@ const EXPIRY_MS_MIN: i64 = 60_000;
 /// Further data points of one push are dropped.
 const POINTS_MAX: usize = 10_000;
 
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Debug)]
 pub struct Limits {
     /// Applies before and after decompression.
     pub payload_bytes_max: usize,
-    pub series_max: usize,
+    pub series: Pool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -61,6 +62,7 @@ struct Instance {
     next_push_ms: i64,
     expires_ms: i64,
     is_terminated: bool,
+    series: Option<Holding>,
 }
 
 #[derive(Debug)]
@@ -70,13 +72,12 @@ pub struct Receiver {
     instances: BTreeMap<String, Instance>,
     expiry: BTreeSet<(i64, String)>,
     exported: Arc<ExportedSeries>,
-    series: usize,
 }
 
 impl Receiver {
     pub fn new(limits: Limits, exported: Arc<ExportedSeries>) -> Receiver {
         let (subscriptions, instances, expiry) = Default::default();
-        Receiver { subscriptions, limits, instances, expiry, exported, series: 0 }
+        Receiver { subscriptions, limits, instances, expiry, exported }
     }
 
     /// `now_ms` is wall-clock time, here and in [`Self::push`].
@@ -102,7 +103,7 @@ impl Receiver {
         push: Push<'_>,
         now_ms: i64,
     ) -> Result<u64, TelemetryError> {
-        let (subscription, limits) = (self.subscriptions.of(client), self.limits);
+        let (subscription, limits) = (self.subscriptions.of(client), self.limits.clone());
         let instance = self.instance(client, &subscription, now_ms);
         if instance.is_terminated {
             return Err(TelemetryError::Terminated);
@@ -142,8 +143,8 @@ impl Receiver {
     ) -> Result<u64, TelemetryError> {
         let previous = self.exported.snapshots().get(&client.instance_id).cloned();
         let previous = previous.unwrap_or_default();
-        let elsewhere = self.series - previous.values.len();
-        let room = self.limits.series_max - elsewhere;
+        let requester = Requester { client_id: client.client_id.as_str().into(), ..<_>::default() };
+        let room = previous.values.len() + self.limits.series.room(requester.holder_of(""));
         let (mut values, mut points, mut dropped) = (BTreeMap::new(), 0, 0);
         let decoded = otlp::decode(payload, |point| {
             points += 1;
@@ -161,29 +162,42 @@ impl Receiver {
             }
         });
         decoded.map_err(|_| TelemetryError::InvalidPayload)?;
-        self.series = elsewhere + values.len();
+        if let Some(instance) = self.instances.get_mut(&client.instance_id) {
+            self.limits
+                .series
+                .track(&mut instance.series, values.len(), || requester.holder_of(""));
+        }
         let snapshot = Arc::new(Snapshot { values, expires_ms });
         self.exported.snapshots().insert(client.instance_id.clone(), snapshot);
         Ok(dropped)
     }
 
+    /// Removes the instances that have expired, with their series.
+    pub fn expire(&mut self, now_ms: i64) {
+        while self.expiry.first().is_some_and(|(expires_ms, _)| *expires_ms <= now_ms) {
+            self.remove_oldest();
+        }
+    }
+
+    fn remove_oldest(&mut self) {
+        if let Some((_, oldest)) = self.expiry.pop_first() {
+            self.instances.remove(&oldest);
+            self.exported.snapshots().remove(&oldest);
+        }
+    }
+
     /// Finds or creates the client's instance, and postpones its expiry.
     fn instance(&mut self, client: &Client, current: &Subscription, now_ms: i64) -> &mut Instance {
         let id = &client.instance_id;
-        while let Some((expires_ms, oldest)) = self.expiry.first() {
-            let is_full = self.instances.len() >= INSTANCES_MAX && !self.instances.contains_key(id);
-            if *expires_ms > now_ms && !is_full {
-                break;
-            }
-            self.instances.remove(oldest);
-            let snapshot = self.exported.snapshots().remove(oldest);
-            self.series -= snapshot.map_or(0, |snapshot| snapshot.values.len());
-            self.expiry.pop_first();
+        self.expire(now_ms);
+        if self.instances.len() >= INSTANCES_MAX && !self.instances.contains_key(id) {
+            self.remove_oldest();
         }
         let instance = self.instances.entry(id.clone()).or_default();
         self.expiry.remove(&(instance.expires_ms, id.clone()));
         if instance.subscription_id != current.id {
-            *instance = Instance { subscription_id: current.id, ..Instance::default() };
+            let series = instance.series.take();
+            *instance = Instance { subscription_id: current.id, series, ..Instance::default() };
         }
         instance.expires_ms = now_ms + EXPIRY_MS_MIN.max(3 * i64::from(current.interval_ms));
         self.expiry.insert((instance.expires_ms, id.clone()));

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use limiter::Pool;
 use record::{Codec, Compressor, Levels};
 use telemetry::*;
 
@@ -14,7 +15,7 @@ struct Node {
 impl Node {
     fn new(series_max: usize, subscriptions: &[&str]) -> Node {
         let exported = Arc::<ExportedSeries>::default();
-        let limits = Limits { payload_bytes_max: 4096, series_max };
+        let limits = Limits { payload_bytes_max: 4096, series: Pool::of_items(series_max) };
         let mut node = Node { receiver: Receiver::new(limits, exported.clone()), exported };
         node.subscribe(subscriptions);
         node

@@ -6,7 +6,7 @@ use coordinator_core::Producer;
 
 use crate::coordinator::Attempt;
 use crate::record::partitions_bytes;
-use crate::table::memory_bytes;
+use crate::table::list_bytes;
 use crate::{
     Protocol, Reply, TopicPartition, Transaction, TransactionCoordinator, TransactionError,
     TransactionState,
@@ -42,8 +42,8 @@ impl TransactionCoordinator {
         if partitions_bytes(&next.partitions) > self.settings.partitions_bytes_max {
             return Err(TransactionError::TooManyPartitions);
         }
-        let others = self.bytes_elsewhere + self.table.bytes() - memory_bytes(id, current);
-        if others + memory_bytes(id, &next) > self.settings.shard_bytes_max {
+        let more = list_bytes(&next).saturating_sub(list_bytes(current));
+        if !self.settings.partitions_pool.admits(more, || self.table.holder(id)) {
             return Err(TransactionError::MemoryLimitReached);
         }
         self.store(id, Some(next), None);

@@ -15,6 +15,7 @@ use coordinator_core::{
     AppendFailure, Appends, Clock, ClusterMetadata, EffectsOf, Event, EventOf, MetadataDelta,
     RecordError, ReplayedRecord, RequestPolicy, RequestToken, StateMachine, Ticket,
 };
+use limiter::Requester;
 
 use crate::table::{Entry, Table};
 use crate::{
@@ -41,8 +42,8 @@ struct Stored {
 pub struct TransactionCoordinator {
     pub(crate) settings: Settings,
     pub(crate) table: Table,
-    /// Memory of the shard's other transaction coordinators.
-    pub(crate) bytes_elsewhere: usize,
+    /// The sender of the request being handled.
+    pub(crate) requester: Requester,
     /// Ids with a [`Call::WriteMarkers`] in flight.
     pub(crate) writing_markers: BTreeSet<Arc<str>>,
     /// Monotonic times of the next periodic checks.
@@ -51,7 +52,7 @@ pub struct TransactionCoordinator {
     /// The time of the event being handled.
     pub(crate) clock: Clock,
     pub(crate) effects: EffectsOf<Self>,
-    waiting: BTreeMap<Arc<str>, VecDeque<(RequestToken, Operation)>>,
+    waiting: BTreeMap<Arc<str>, VecDeque<(RequestToken, Operation, Requester)>>,
     allocated_producer_id: Option<i64>,
     appends: Appends<Stored, Option<Entry>, Response>,
     committed: Ticket,
@@ -63,7 +64,7 @@ impl TransactionCoordinator {
         TransactionCoordinator {
             settings,
             table: Table::default(),
-            bytes_elsewhere: 0,
+            requester: Requester::default(),
             writing_markers: BTreeSet::new(),
             timeout_check_at: i64::MAX,
             expiration_check_at: i64::MAX,
@@ -113,7 +114,7 @@ impl TransactionCoordinator {
             transaction,
             ticket,
         });
-        self.table.replace(id, entry);
+        self.table.replace(id, entry, &self.settings, &self.requester);
     }
 
     /// Returns an unused producer id, or requests one; the id's operations resume when it arrives.
@@ -135,10 +136,11 @@ impl TransactionCoordinator {
                 Some(queue) if queue.len() >= self.settings.waiting_requests_max => {
                     self.effects.respond(token, Err(TransactionError::ConcurrentTransactions));
                 }
-                Some(queue) => queue.push_back((token, operation)),
+                Some(queue) => queue.push_back((token, operation, self.requester.clone())),
                 None => {
                     if !self.run(&id, token, &operation) {
-                        self.waiting.insert(id, VecDeque::from([(token, operation)]));
+                        let first = (token, operation, self.requester.clone());
+                        self.waiting.insert(id, VecDeque::from([first]));
                     }
                 }
             },
@@ -188,14 +190,20 @@ impl TransactionCoordinator {
     /// Runs an id's waiting operations until one must wait again.
     fn resume(&mut self, id: &Arc<str>) {
         let Some(mut queue) = self.waiting.remove(id) else { return };
-        while queue.pop_front_if(|(token, operation)| self.run(id, *token, operation)).is_some() {}
+        while let Some((token, operation, requester)) = queue.front() {
+            self.requester = requester.clone();
+            if !self.run(id, *token, operation) {
+                break;
+            }
+            queue.pop_front();
+        }
         if !queue.is_empty() {
             self.waiting.insert(id.clone(), queue);
         }
     }
 
     fn fail_waiting(&mut self, id: &str, error: TransactionError) {
-        for (token, _) in self.waiting.remove(id).into_iter().flatten() {
+        for (token, ..) in self.waiting.remove(id).into_iter().flatten() {
             self.effects.respond(token, Err(error));
         }
     }
@@ -237,7 +245,7 @@ impl TransactionCoordinator {
             };
             let id = append.completion.id;
             for previous in append.undo {
-                self.table.replace(&id, previous);
+                self.table.replace(&id, previous, &self.settings, &self.requester);
             }
             for (token, _) in append.deferred {
                 self.effects.respond(token, Err(error));
@@ -262,12 +270,7 @@ impl StateMachine for TransactionCoordinator {
             Request::Operate(_, Operation::VerifyPartitions { .. }) => {
                 RequestPolicy { confirms_leadership: true, ..timed }
             }
-            Request::Operate(_, Operation::End { .. }) => {
-                RequestPolicy { may_append: true, ..timed }
-            }
-            Request::Operate(..) => {
-                RequestPolicy { may_append: true, uses_shared_memory: true, ..timed }
-            }
+            Request::Operate(..) => RequestPolicy { may_append: true, ..timed },
             Request::Describe(_) | Request::List(_) => timed,
         }
     }
@@ -277,7 +280,7 @@ impl StateMachine for TransactionCoordinator {
         let transaction = replayed.value.map(record::read_value).transpose()?;
         let entry =
             transaction.map(|transaction| Entry { transaction, ticket: Ticket(0), timeout_at: 0 });
-        self.table.replace(&Arc::from(id), entry);
+        self.table.replace(&Arc::from(id), entry, &self.settings, &self.requester);
         Ok(true)
     }
 
@@ -306,6 +309,7 @@ impl StateMachine for TransactionCoordinator {
             Event::AppendFailed(ticket, failure) => self.on_append_failed(ticket, failure),
             Event::CallCompleted(result) => self.on_call_completed(result),
         }
+        self.requester = Requester::default();
         std::mem::take(&mut self.effects)
     }
 
@@ -315,18 +319,14 @@ impl StateMachine for TransactionCoordinator {
 
     fn retain_responses(&mut self, is_waited_for: impl Fn(RequestToken) -> bool) {
         self.waiting.retain(|_, queue| {
-            queue.retain(|(token, _)| is_waited_for(*token));
+            queue.retain(|(token, ..)| is_waited_for(*token));
             !queue.is_empty()
         });
         self.appends.retain_responses(is_waited_for);
     }
 
-    fn shared_bytes(&self) -> usize {
-        self.table.bytes()
-    }
-
-    fn set_shared_bytes_elsewhere(&mut self, bytes: usize) {
-        self.bytes_elsewhere = bytes;
+    fn set_requester(&mut self, requester: Requester) {
+        self.requester = requester;
     }
 
     fn unload(self) -> EffectsOf<Self> {

@@ -3,8 +3,7 @@
 //! Timeouts run on the monotonic clock, so a wall-clock jump aborts no transaction. Stored
 //! wall-clock times only carry the elapsed time over to the next coordinator.
 
-use crate::table::id_bytes;
-use crate::{EndCause, TransactionCoordinator, TransactionError, TransactionState};
+use crate::{EndCause, TransactionCoordinator, TransactionState};
 
 /// Maximum ids that one check removes. If more have expired, the next check follows soon.
 const EXPIRATIONS_PER_CHECK_MAX: usize = 1_000;
@@ -31,21 +30,6 @@ impl TransactionCoordinator {
         if self.expiration_check_at <= self.clock.monotonic_ms {
             self.expire_ids();
         }
-    }
-
-    /// Makes room for a new id by expiring ids early, oldest first. An id is kept for at least
-    /// `transaction.max.timeout.ms`, so that a flood of new ids cannot displace active producers.
-    pub(crate) fn make_room_for(&mut self, id: &str) -> Result<(), TransactionError> {
-        let idle_since_ms = self.clock.expiry_ms - i64::from(self.settings.timeout_ms_max);
-        let needed = self.bytes_elsewhere + id_bytes(id);
-        for _ in 0..EXPIRATIONS_PER_CHECK_MAX {
-            if self.table.bytes() + needed <= self.settings.shard_ids_bytes_max {
-                return Ok(());
-            }
-            let Some(oldest) = self.table.idle_since(idle_since_ms) else { break };
-            self.store(&oldest, None, None);
-        }
-        Err(TransactionError::MemoryLimitReached)
     }
 
     fn check_open_transactions(&mut self) {

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use coordinator_core::Producer;
 
 use crate::coordinator::Attempt;
+use crate::table::id_bytes;
 use crate::{
     EndCause, Reply, Transaction, TransactionCoordinator, TransactionError, TransactionState,
 };
@@ -54,7 +55,9 @@ impl TransactionCoordinator {
     }
 
     fn create(&mut self, id: &Arc<str>, timeout_ms: i32) -> Attempt {
-        self.make_room_for(id)?;
+        if !self.settings.ids_pool.admits(id_bytes(id), || self.requester.holder_of(id)) {
+            return Err(TransactionError::MemoryLimitReached);
+        }
         let Some(producer_id) = self.take_producer_id(id) else { return Ok(None) };
         let producer = Producer { id: producer_id, epoch: 0 };
         self.store(id, Some(Transaction::empty(producer, timeout_ms, self.clock.wall_ms)), None);

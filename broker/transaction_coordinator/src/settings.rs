@@ -2,8 +2,10 @@
 //!
 //! State that is already in the log is always loaded, even if it exceeds the limits.
 
+use limiter::Pool;
+
 /// The `transaction.*` keys, and limits that Kafka does not have.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug)]
 pub struct Settings {
     /// `transaction.max.timeout.ms`
     pub timeout_ms_max: i32,
@@ -13,11 +15,11 @@ pub struct Settings {
     pub id_expiration_ms: i32,
     /// `transaction.remove.expired.transaction.cleanup.interval.ms`
     pub expiration_check_interval_ms: i32,
-    /// Memory of a shard's coordinators above which no transactional id is added.
-    pub shard_ids_bytes_max: usize,
-    /// Memory of a shard's coordinators above which no partition is added. It is higher than the
-    /// limit for ids, so that a flood of ids leaves room for the transactions of known producers.
-    pub shard_bytes_max: usize,
+    /// The memory of the transactional ids on the node.
+    pub ids_pool: Pool,
+    /// The memory of their partition lists. It is separate, so that a flood of ids leaves room for
+    /// the transactions of known producers.
+    pub partitions_pool: Pool,
     /// Maximum size of one transaction's partition list, which must fit in a record.
     pub partitions_bytes_max: usize,
     /// Maximum requests per transactional id that wait for the previous transaction to complete.
@@ -31,8 +33,8 @@ impl Default for Settings {
             timeout_check_interval_ms: 10_000,
             id_expiration_ms: 604_800_000,
             expiration_check_interval_ms: 3_600_000,
-            shard_ids_bytes_max: 96 << 20,
-            shard_bytes_max: 128 << 20,
+            ids_pool: Pool::of_bytes(96 << 20),
+            partitions_pool: Pool::of_bytes(32 << 20),
             partitions_bytes_max: 512 << 10,
             waiting_requests_max: 1_024,
         }

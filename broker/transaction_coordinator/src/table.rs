@@ -1,18 +1,19 @@
 //! The transactional ids of one coordinator, indexed so that no periodic check scans them all.
 //!
-//! Invariant: every id is in exactly one of `open` and `idle`, and `bytes` is the sum of their
-//! estimated memory.
+//! Invariant: every id is in exactly one of `open` and `idle`, and holds its estimated memory in
+//! the node's pools.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use coordinator_core::Ticket;
+use limiter::{Holder, Holding, Requester};
 
 use crate::record::partitions_bytes;
-use crate::{ListFilter, Listing, Transaction};
+use crate::{ListFilter, Listing, Settings, Transaction};
 
 /// Approximate memory of an id without its name and partitions, including the indexes.
-const ENTRY_BYTES: usize = 384;
+const ENTRY_BYTES: usize = 512;
 /// Approximate memory per topic of a transaction, in addition to its size in a record.
 const TOPIC_BYTES: usize = 160;
 
@@ -33,44 +34,59 @@ pub struct Stats {
     pub open_transactions: usize,
 }
 
+/// An entry with its memory, which counts for the client that created the id.
+#[derive(Debug)]
+struct Held {
+    entry: Entry,
+    of_id: Holding,
+    of_partitions: Option<Holding>,
+}
+
 #[derive(Debug, Default)]
 pub(crate) struct Table {
-    entries: BTreeMap<Arc<str>, Entry>,
+    entries: BTreeMap<Arc<str>, Held>,
     /// Ids with an open transaction, by start time.
     open: BTreeSet<(i64, Arc<str>)>,
     /// The other ids, by the time of their last change.
     idle: BTreeSet<(i64, Arc<str>)>,
-    bytes: usize,
 }
 
 impl Table {
     pub(crate) fn get(&self, id: &str) -> Option<&Entry> {
-        self.entries.get(id)
+        self.entries.get(id).map(|it| &it.entry)
     }
 
-    /// Stores or removes an entry and returns the previous one.
-    pub(crate) fn replace(&mut self, id: &Arc<str>, entry: Option<Entry>) -> Option<Entry> {
+    /// Stores or removes an entry.
+    pub(crate) fn replace(
+        &mut self,
+        id: &Arc<str>,
+        entry: Option<Entry>,
+        settings: &Settings,
+        requester: &Requester,
+    ) {
         // Reusing the stored name keeps one copy of it.
         let (id, previous) = match self.entries.remove_entry(id) {
             Some((id, previous)) => (id, Some(previous)),
             None => (id.clone(), None),
         };
-        if let Some(Entry { transaction, .. }) = &previous {
-            self.bytes -= memory_bytes(&id, transaction);
-            let (index, time_ms) = self.index_of(transaction);
+        if let Some(previous) = &previous {
+            let (index, time_ms) = self.index_of(&previous.entry.transaction);
             index.remove(&(time_ms, id.clone()));
         }
-        if let Some(entry) = entry {
-            self.bytes += memory_bytes(&id, &entry.transaction);
-            let (index, time_ms) = self.index_of(&entry.transaction);
-            index.insert((time_ms, id.clone()));
-            self.entries.insert(id, entry);
-        }
-        previous
+        let Some(entry) = entry else { return };
+        let (of_id, mut of_partitions) = match previous {
+            Some(previous) => (previous.of_id, previous.of_partitions),
+            None => (settings.ids_pool.hold(id_bytes(&id), requester.holder_of(&id)), None),
+        };
+        let bytes = list_bytes(&entry.transaction);
+        settings.partitions_pool.track(&mut of_partitions, bytes, || of_id.holder());
+        let (index, time_ms) = self.index_of(&entry.transaction);
+        index.insert((time_ms, id.clone()));
+        self.entries.insert(id, Held { entry, of_id, of_partitions });
     }
 
     pub(crate) fn set_timeout(&mut self, id: &str, timeout_at: impl FnOnce(&Transaction) -> i64) {
-        if let Some(entry) = self.entries.get_mut(id) {
+        if let Some(Held { entry, .. }) = self.entries.get_mut(id) {
             entry.timeout_at = timeout_at(&entry.transaction);
         }
     }
@@ -84,8 +100,8 @@ impl Table {
         self.idle.first().filter(|(update_ms, _)| *update_ms <= time_ms).map(|(_, id)| id.clone())
     }
 
-    pub(crate) fn bytes(&self) -> usize {
-        self.bytes
+    pub(crate) fn holder(&self, id: &str) -> Holder {
+        self.entries.get(id).map(|it| it.of_id.holder()).unwrap_or_default()
     }
 
     pub(crate) fn stats(&self) -> Stats {
@@ -93,7 +109,7 @@ impl Table {
     }
 
     pub(crate) fn list(&self, filter: &ListFilter, now_ms: i64) -> Vec<Listing> {
-        let listing = |(id, entry): (&Arc<str>, &Entry)| {
+        let listing = |(id, Held { entry, .. }): (&Arc<str>, &Held)| {
             let Transaction { state, producer, start_ms, .. } = entry.transaction;
             let is_selected = filter.states.as_ref().is_none_or(|states| states.contains(&state))
                 && filter.producer_ids.as_ref().is_none_or(|ids| ids.contains(&producer.id))
@@ -115,10 +131,12 @@ impl Table {
     }
 }
 
-/// The estimated memory of a transactional id.
-pub(crate) fn memory_bytes(id: &str, transaction: &Transaction) -> usize {
-    let partitions = &transaction.partitions;
-    id_bytes(id) + partitions.len() * TOPIC_BYTES + 2 * partitions_bytes(partitions)
+/// The estimated memory of a transaction's partition list.
+pub(crate) fn list_bytes(transaction: &Transaction) -> usize {
+    match transaction.partitions.len() {
+        0 => 0,
+        topics => topics * TOPIC_BYTES + 2 * partitions_bytes(&transaction.partitions),
+    }
 }
 
 /// The estimated memory of a transactional id without partitions.

@@ -1,6 +1,7 @@
 //! The limits on memory, partitions and waiting requests.
 
 use coordinator_core::{Producer, StateMachine};
+use limiter::{Holder, Pool, Requester};
 use transaction_coordinator::*;
 
 use crate::world::{World, partitions};
@@ -25,34 +26,37 @@ fn the_default_limits_admit_100_000_ids() {
     }
     assert_eq!(world.coordinator.stats().transactional_ids, 100_000);
     world.wait(604_800_000 + 2 * 3_600_000);
-    assert_eq!((world.coordinator.stats(), world.coordinator.shared_bytes()), Default::default());
+    assert_eq!((world.coordinator.stats(), world.settings.ids_pool.used()), Default::default());
 }
 
 #[test]
-fn a_flood_of_ids_is_bounded_and_displaces_only_idle_ids() {
-    let settings = Settings { shard_ids_bytes_max: 10_000, ..Settings::default() };
+fn a_flood_of_ids_is_bounded_and_neither_displaces_nor_blocks_others() {
+    let settings = Settings { ids_pool: Pool::of_bytes(10_000), ..Settings::default() };
     let mut world = World::new(settings);
     assert_eq!(world.init("x"), Ok(Reply::Producer(FIRST)));
     let admitted = (0..100).filter(|n| world.init(&format!("flood-{n}")).is_ok()).count();
     assert!((1..30).contains(&admitted), "{admitted} ids");
     assert_eq!(world.init("flood-99"), Err(TransactionError::MemoryLimitReached));
-    assert!(world.coordinator.shared_bytes() <= 10_000);
+    assert!(world.settings.ids_pool.used() <= 10_000);
 
     world.wait(900_000);
     assert_eq!(world.call(add(0..50)), Ok(Reply::Added));
     assert_eq!(world.call(commit()), Ok(Reply::Producer(FIRST)));
-    let later = (0..100).filter(|n| world.init(&format!("later-{n}")).is_ok()).count();
-    assert_eq!(later, admitted);
+    assert_eq!(world.init("flood-99"), Err(TransactionError::MemoryLimitReached));
+    world.coordinator.set_requester(Requester { user: "bob".into(), client_id: "c".into() });
+    assert!(world.init("payments").is_ok());
+    assert_eq!(world.coordinator.stats().transactional_ids, admitted + 2);
     assert_eq!(world.call(add(0..1)), Ok(Reply::Added));
 }
 
 #[test]
-fn partitions_are_limited_per_transaction_and_per_shard() {
+fn partitions_are_limited_per_transaction_and_per_node() {
     let mut world = World::new(Settings { partitions_bytes_max: 1_000, ..Settings::default() });
     assert!(world.init("x").is_ok());
     assert_eq!(world.call(add(0..200)), Ok(Reply::Added));
     assert_eq!(world.call(add(200..300)), Err(TransactionError::TooManyPartitions));
-    world.coordinator.set_shared_bytes_elsewhere(world.settings.shard_bytes_max);
+    let pool = &world.settings.partitions_pool;
+    let _elsewhere = pool.hold(2 * pool.limit(), Holder::default());
     assert_eq!(world.call(add(200..201)), Err(TransactionError::MemoryLimitReached));
     assert!(world.call(commit()).is_ok());
     assert_eq!(world.written_markers[0].partitions["t"].len(), 200);

@@ -5,7 +5,8 @@ use std::sync::Arc;
 
 use cluster::ProducerIds;
 use config::NodeConfig;
-use context::{MemoryBudget, ShardMetrics};
+use context::ShardMetrics;
+use context::pools::Pools;
 use coordinator_core::Marker;
 use coordinator_runtime::{
     CallContext, Coordinator, CoordinatorRuntime, RuntimeError, TopicSettings,
@@ -66,18 +67,16 @@ impl Coordinator for TransactionService {
         }
     }
 
-    fn create(config: &NodeConfig, memory: &MemoryBudget) -> TransactionCoordinator {
+    fn create(config: &NodeConfig, pools: &Pools) -> TransactionCoordinator {
         let config = &config.transactions;
-        let defaults = Settings::default();
-        let shard_bytes_max = memory.client_items_max(1, defaults.shard_bytes_max);
         TransactionCoordinator::new(Settings {
             timeout_ms_max: config.timeout_ms_max,
             timeout_check_interval_ms: config.timeout_check_interval_ms,
             id_expiration_ms: config.id_expiration_ms,
             expiration_check_interval_ms: config.expiration_check_interval_ms,
-            shard_ids_bytes_max: shard_bytes_max / 4 * 3,
-            shard_bytes_max,
-            ..defaults
+            ids_pool: pools.transactional_ids.clone(),
+            partitions_pool: pools.open_transactions.clone(),
+            ..Settings::default()
         })
     }
 

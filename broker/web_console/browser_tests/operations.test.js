@@ -4,6 +4,7 @@ import assert from 'node:assert/strict';
 import { once } from 'node:events';
 import { mkdtempSync, renameSync, rmSync, writeFileSync } from 'node:fs';
 import { createServer } from 'node:http';
+import { createConnection } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { test } from 'node:test';
@@ -166,6 +167,19 @@ test('drives show their state, and a thousand replicas in pages', async () => {
   await screenshot('node-drives');
   await page.getByLabel('Filter replicas').fill('payments');
   assert.equal(await row('payments').count(), 3);
+});
+
+test('a connected client is listed, and its id stays text', async () => {
+  const id = '<b>till</b>';
+  const { hostname, port } = new URL(`kafka://${bootstrap}`);
+  const socket = createConnection(Number(port), hostname).unref();
+  // ApiVersions, version 0.
+  socket.write(Buffer.from([0, 0, 0, 10 + id.length, 0, 18, 0, 0, 0, 0, 0, 1, 0, id.length, ...Buffer.from(id)]));
+  await once(socket, 'data');
+  await open('clients');
+  await row(id).getByText('ANONYMOUS').waitFor();
+  await screenshot('clients');
+  socket.destroy();
 });
 
 // The tests of the API stop a node; this cluster has only one.

@@ -28,6 +28,7 @@ const FILES: &[(&str, &str)] = embed![
     "navigation.js",
     "pages/access.js",
     "pages/backups.js",
+    "pages/clients.js",
     "pages/configs.js",
     "pages/connectors.js",
     "pages/drives.js",

@@ -11,6 +11,7 @@ import { finishSignOn } from './login_redirect.js';
 import { homeOf, mayOpen } from './navigation.js';
 import { accessPage } from './pages/access.js';
 import { backupsPage } from './pages/backups.js';
+import { clientsPage } from './pages/clients.js';
 import { configsPage } from './pages/configs.js';
 import { connectorPage, connectorsPage } from './pages/connectors.js';
 import { drivesPage, nodeDrivesPage } from './pages/drives.js';
@@ -32,6 +33,7 @@ const SECTIONS = [
   { name: 'overview', label: 'Overview', page: overviewPage },
   { name: 'topics', label: 'Topics', page: topicsPage, item: topicPage },
   { name: 'groups', label: 'Groups', page: groupsPage, item: groupPage },
+  { name: 'clients', label: 'Clients', page: clientsPage, item: clientsPage, key: 'i' },
   { name: 'transactions', label: 'Transactions', page: transactionsPage, item: transactionPage, key: 'x' },
   { name: 'schemas', label: 'Schemas', page: schemasPage, item: subjectPage },
   { name: 'connectors', label: 'Connectors', page: connectorsPage, item: connectorPage, key: 'n' },

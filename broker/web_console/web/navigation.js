@@ -8,6 +8,7 @@
  */
 const CLUSTER_OPERATIONS = {
   overview: ['Describe'],
+  clients: ['Describe'],
   connectors: ['Describe'],
   'access/acls': ['Describe'],
   'access/users': ['Describe'],

@@ -70,6 +70,26 @@
 /** @typedef {{drive: string, path: string, kind: 'stray' | 'spillLog' | 'walCopy' | 'unreleased', bytes: ?number}} DriveContent */
 /** @typedef {{drives: Drive[], replicas: DriveReplica[], others: ?DriveContent[]}} NodeDrives */
 
+/**
+ * @typedef {object} Connection
+ * @property {number} node
+ * @property {number} id
+ * @property {string} user
+ * @property {string} address
+ * @property {string} listener
+ * @property {string} clientId
+ * @property {?string} softwareName
+ * @property {?string} softwareVersion
+ * @property {number} ageMs
+ * @property {number} requestsPerSecond
+ * @property {number} bytesInPerSecond
+ * @property {number} bytesOutPerSecond
+ * @property {number} throttledMs Since the connection was opened.
+ * @property {number} throttleRemainingMs
+ * @property {{api: string, error: string, count: number, ageMs: number}[]} errors Newest first.
+ */
+/** @typedef {{clients: Connection[], next: ?string, failures: Failure[]}} Clients */
+
 /** @typedef {{lackingOffsets: ?number, ageMs: ?number}} BackupLag What a restore would lack, and the age of the oldest such record. */
 /** @typedef {BackupLag & {name: string, mode: ?('none' | 'tiered' | 'backup')}} TopicBackup */
 /** @typedef {BackupLag & {id: number, partitions: number}} NodeBackup Of the partitions that the node uploads. */

@@ -59,6 +59,18 @@ impl<'a> Health<'a> {
         Ok(best)
     }
 
+    /// The connections in a full page of [`Health::connections`].
+    pub const PAGE_CONNECTIONS: usize = protocol::clients::PAGE_CONNECTIONS;
+
+    /// A page of a node's client connections, starting at the id `from`, as a JSON array; `None` if
+    /// the broker cannot list them. The request is not retried.
+    pub fn connections(&mut self, node: i32, from: u64) -> Result<Option<Vec<u8>>, ClientError> {
+        let response = self.0.node(node)?.call(&protocol::clients::request(from))?;
+        let what = || format!("list the clients of node {node}");
+        ClientError::check(what, response.error_code, response.error_message.as_deref())?;
+        Ok(protocol::clients::page(&response).map(<[u8]>::to_vec))
+    }
+
     /// The problems that the nodes report, as JSON; `None` if the broker does not know the query.
     pub fn report(&mut self) -> Result<Option<Vec<u8>>, ClientError> {
         let response = self.0.ask(&Query::Report.request())?;

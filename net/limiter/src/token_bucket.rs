@@ -29,6 +29,11 @@ impl TokenBucket {
         self.tokens = (self.tokens + earned).min(capacity);
     }
 
+    /// The tokens at the last refill, less those spent since. Negative while in debt.
+    pub fn tokens(&self) -> f64 {
+        self.tokens
+    }
+
     /// Spends tokens, whether or not the bucket has them.
     pub fn take(&mut self, tokens: f64) {
         self.tokens -= tokens;

@@ -132,7 +132,7 @@ where
         let info = ConnectionInfo::new(admission.id(), listener, peer, local_user, self.entrance);
         let connection = self.register(info, transport, admission);
         // Boxed, because a task stores the future that it is given twice.
-        spawn(Class::Latency, Box::pin(connection.serve(received, None))).detach();
+        spawn(Class::Latency, Box::pin(connection.serve(received))).detach();
     }
 
     /// Serves a connection that another shard has served so far.
@@ -141,7 +141,7 @@ where
         let connection = self.register(info, Stream::attach(moving.transport), moving.admission);
         connection.deadlines.active.set(moving.active);
         connection.gate.resume(moving.session_expiry);
-        let serve = connection.serve(moving.received, moving.muted_until);
+        let serve = connection.serve(moving.received);
         spawn(Class::Latency, Box::pin(serve)).detach();
     }
 
@@ -151,7 +151,7 @@ where
         transport: Stream,
         admission: Admission,
     ) -> Connection<S, C, F> {
-        let deadlines = self.shard.enter(info.id);
+        let deadlines = self.shard.enter(&info);
         Connection {
             shard: Rc::clone(&self.shard),
             service: Rc::clone(&self.service),

@@ -71,8 +71,8 @@ where
     F: Future<Output = Reply>,
 {
     /// Serves the connection until it has moved, or is closed and all its requests have completed.
-    /// A connection from another shard brings the bytes that it has `received`, and may be muted.
-    pub async fn serve(self, received: BytesMut, muted_until: Option<Instant>) {
+    /// A connection from another shard brings the bytes that it has `received`.
+    pub async fn serve(self, received: BytesMut) {
         self.info.sends_files.set(self.transport.is_plain());
         let slots = Rc::clone(&self.slots);
         let in_flight_max = self.shard.options.in_flight_max;
@@ -82,7 +82,6 @@ where
             requests: RefCell::new(RequestQueue::new(slots, in_flight_max)),
             request_waker: RefCell::default(),
             responses: RefCell::default(),
-            muted_until: Cell::new(muted_until),
             holds_frame: Cell::new(false),
             reading_ended: RefCell::default(),
             progress: Cell::new(false),
@@ -118,7 +117,6 @@ pub struct Session<S, C, F> {
     /// Set once a request has started.
     pub request_waker: RefCell<Option<RequestWaker>>,
     pub responses: RefCell<ResponseQueue>,
-    pub muted_until: Cell<Option<Instant>>,
     /// A frame has left the read buffer, and its request has not started.
     pub holds_frame: Cell<bool>,
     /// Why reading ended.
@@ -192,7 +190,7 @@ where
 
     /// Passes the connection to the service, which sends it to shard `to`.
     fn move_to(self, to: ShardId, mut buffer: ReadBuffer) {
-        let Session { connection, account, muted_until, .. } = self;
+        let Session { connection, account, .. } = self;
         let Connection { shard, service, info, deadlines, transport, gate, admission, .. } =
             connection;
         let mut received = buffer.take_copy(&shard.pool, &account);
@@ -211,7 +209,6 @@ where
                     info: info.to_sendable(),
                     received,
                     active: deadlines.active.get(),
-                    muted_until: muted_until.get(),
                     session_expiry: gate.session_expiry(),
                 };
                 service.transfer(to, moving);
@@ -276,9 +273,7 @@ where
 
     fn mute(&self, duration: Duration) {
         if !duration.is_zero() {
-            let until = Instant::now() + duration;
-            let later = self.muted_until.get().map_or(until, |other| other.max(until));
-            self.muted_until.set(Some(later));
+            self.connection.info.activity.borrow_mut().mute(duration, Instant::now());
             self.connection.shard.counters.mutes.add(1);
         }
     }
@@ -329,6 +324,7 @@ where
             }
             self.count_sent(bytes);
             shard.counters.bytes_out.add(bytes);
+            self.connection.info.activity.borrow_mut().record_sent(bytes, deadlines.active.get());
             if deadlines.unsent.get() > 0 {
                 deadlines.record_write(Instant::now());
                 // The client may read as fast as this writes.

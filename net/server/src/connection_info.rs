@@ -13,7 +13,9 @@ use std::{
 
 use runtime::{net::LocalUser, shards::ShardId, sync::Notify, time::Instant};
 
-use crate::{identity::Identity, response_room::ReadPace, shard_affinity::ShardAffinity};
+use crate::{
+    activity::Activity, identity::Identity, response_room::ReadPace, shard_affinity::ShardAffinity,
+};
 
 /// A client that keeps one write waiting for this long is a slow reader.
 const SLOW_WRITE_MIN: Duration = Duration::from_millis(250);
@@ -50,6 +52,7 @@ pub struct ConnectionInfo {
     pub accepted: Instant,
     /// The software name and version from the client's first ApiVersions request that has them.
     pub client_software: std::cell::OnceCell<(String, String)>,
+    pub activity: RefCell<Activity>,
     /// Since when the service has responded with metadata that may be stale.
     pub stale_since: Cell<Option<Instant>>,
     /// Whether a response may include ranges of files: there is a socket, and no TLS.
@@ -74,6 +77,7 @@ pub(crate) struct SendableInfo {
     local_user: Option<LocalUser>,
     accepted: Instant,
     client_software: std::cell::OnceCell<(String, String)>,
+    activity: Activity,
     identity: Option<Identity>,
     slow_write: Option<Instant>,
     affinity: ShardAffinity,
@@ -95,6 +99,7 @@ impl ConnectionInfo {
             entrance,
             accepted: Instant::now(),
             client_software: Default::default(),
+            activity: RefCell::default(),
             stale_since: Cell::new(None),
             sends_files: Cell::new(false),
             identity: RefCell::default(),
@@ -114,6 +119,7 @@ impl ConnectionInfo {
             local_user: self.local_user,
             accepted: self.accepted,
             client_software: self.client_software.clone(),
+            activity: self.activity.borrow().clone(),
             identity: self.identity().as_deref().cloned(),
             slow_write: self.slow_write.get(),
             affinity: self.affinity.get(),
@@ -130,6 +136,7 @@ impl ConnectionInfo {
             entrance: Entrance::SharedPort,
             accepted: sent.accepted,
             client_software: sent.client_software,
+            activity: RefCell::new(sent.activity),
             stale_since: Cell::new(None),
             sends_files: Cell::new(false),
             identity: RefCell::new(sent.identity.map(Rc::new)),

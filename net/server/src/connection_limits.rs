@@ -49,6 +49,13 @@ pub(crate) enum SharingError {
     Io(#[from] std::io::Error),
 }
 
+/// What is in use of each limit of a node, and that limit.
+#[derive(Clone, Copy, Debug)]
+pub struct ConnectionUsage {
+    pub connections: (usize, usize),
+    pub shared_memory_bytes: (usize, usize),
+}
+
 /// Limits and counts of one node. One per node, shared by its shards.
 #[derive(Debug)]
 pub struct ConnectionLimits {
@@ -154,6 +161,19 @@ impl ConnectionLimits {
     /// How many connections the node has.
     pub fn open(&self) -> usize {
         self.lock().total
+    }
+
+    pub fn usage(&self) -> ConnectionUsage {
+        let state = self.lock();
+        ConnectionUsage {
+            connections: (state.total, state.per_node_max.min(state.room)),
+            shared_memory_bytes: (state.shared_bytes, state.shared_bytes_max),
+        }
+    }
+
+    /// The number of connections of each address.
+    pub fn by_address(&self) -> BTreeMap<IpAddr, usize> {
+        self.lock().by_address.clone()
     }
 
     /// The counts are plain numbers that no panic can leave half changed.

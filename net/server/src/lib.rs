@@ -12,6 +12,7 @@
 
 mod accept_rate;
 mod acceptor;
+mod activity;
 mod authenticator;
 mod byte_budget;
 mod close_reason;
@@ -41,11 +42,12 @@ mod shard_affinity;
 mod shard_state;
 mod write_batch;
 
+pub use activity::{Activity, RecentError, Traffic};
 pub use authenticator::{Authenticator, LoginLimits};
 pub use byte_budget::MemoryPermit;
 pub use close_reason::CloseReason;
 pub use connection_info::{ConnectionId, ConnectionInfo, Entrance};
-pub use connection_limits::{ConnectionLimits, Rejection};
+pub use connection_limits::{ConnectionLimits, ConnectionUsage, Rejection};
 pub use counters::{Count, Counters};
 pub use frame::{FrameError, FrameSplitter};
 pub use identity::Identity;

@@ -20,7 +20,6 @@ pub struct MovingConnection {
     /// The bytes of requests that have not started.
     pub(crate) received: BytesMut,
     pub(crate) active: Instant,
-    pub(crate) muted_until: Option<Instant>,
     /// When the client must have re-authenticated.
     pub(crate) session_expiry: Option<Instant>,
 }

@@ -9,6 +9,7 @@
 
 use std::{
     future::{Future, poll_fn},
+    pin::pin,
     rc::Rc,
     task::{Context, Poll, ready},
     time::Duration,
@@ -134,6 +135,7 @@ where
         let permit = self.account.issue_permit(request_bytes + overhead);
         let mut request = Some(Request { header, body, received, permit });
         shard.counters.requests.add(1);
+        info.activity.borrow_mut().record_request(request_bytes, received);
         poll_fn(|cx| {
             // Created here, because every idle connection would have room for a future that is
             // alive across an await.
@@ -206,11 +208,23 @@ where
                 false => Poll::Pending,
             })
             .await;
-            match self.muted_until.take() {
-                Some(until) => sleep_until(until).await,
-                None => return,
-            }
+            let Some(until) = self.connection.info.activity.borrow().muted_until else { return };
+            // Boxed to keep the future of every connection small.
+            Box::pin(self.wait_out_mute(until)).await;
         }
+    }
+
+    /// Ends the mute at `until`. Returns earlier if it is lifted or extended.
+    async fn wait_out_mute(&self, until: Instant) {
+        let (activity, mut timer) = (&self.connection.info.activity, pin!(sleep_until(until)));
+        poll_fn(|cx| {
+            if activity.borrow().muted_until == Some(until) {
+                ready!(timer.as_mut().poll(cx));
+                activity.borrow_mut().unmute(until);
+            }
+            Poll::Ready(())
+        })
+        .await;
     }
 
     fn has_room_for_request(&self, pipelining: Pipelining) -> bool {

@@ -10,6 +10,7 @@ use std::{
 };
 
 use bytes::BytesMut;
+use limiter::Requester;
 use runtime::{
     net::{TcpListener, TcpStream, UnixListener},
     task::{Class, Task, spawn},
@@ -19,7 +20,7 @@ use runtime::{
 use crate::{
     acceptor::{Acceptor, ListeningSocket},
     authenticator::Authenticator,
-    connection_info::{ConnectionInfo, Entrance},
+    connection_info::{ConnectionId, ConnectionInfo, Entrance},
     connection_limits::ConnectionLimits,
     counters::Counters,
     moving_connection::MovingConnection,
@@ -227,6 +228,16 @@ impl RunningServer {
     pub fn unsent_bytes_left(&self) -> usize {
         let unsent = self.shard.counters.unsent_bytes.get() as usize;
         self.shard.options.unsent_bytes_shard_max.saturating_sub(unsent)
+    }
+
+    /// This shard's connections in the order of their ids, starting at `from`.
+    pub fn connections(&self, from: ConnectionId, count_max: usize) -> Vec<Rc<ConnectionInfo>> {
+        self.shard.connections(from, count_max)
+    }
+
+    /// Lets the muted connections of some clients start requests again.
+    pub fn unmute(&self, is_affected: impl Fn(&Requester) -> bool) {
+        self.shard.unmute(is_affected);
     }
 
     /// Where requests wait for the memory of unsent responses.

@@ -8,13 +8,13 @@ use std::{
     time::Duration,
 };
 
-use limiter::LogLimiter;
+use limiter::{LogLimiter, Requester};
 use runtime::{sync::Notify, time::Instant};
 
 use crate::{
     byte_budget::ByteBudget,
     close_reason::CloseReason,
-    connection_info::ConnectionId,
+    connection_info::{ConnectionId, ConnectionInfo},
     counters::Counters,
     deadlines::{ConnectionDeadlines, Pressure, Timeouts},
     frame::FrameSplitter,
@@ -26,6 +26,11 @@ use crate::{
 
 /// Maximum log lines about bad input per second; the rest is only counted.
 const LOG_LINES_PER_SECOND: u64 = 10;
+
+struct Registered {
+    info: Rc<ConnectionInfo>,
+    deadlines: Rc<ConnectionDeadlines>,
+}
 
 /// The server's state on one shard.
 pub struct ShardState {
@@ -39,7 +44,7 @@ pub struct ShardState {
     pub counters: Arc<Counters>,
     /// As configured now; may change while the server runs.
     pub accepts_per_second: Cell<u32>,
-    connections: RefCell<BTreeMap<ConnectionId, Rc<ConnectionDeadlines>>>,
+    connections: RefCell<BTreeMap<ConnectionId, Registered>>,
     stopping: Cell<bool>,
     abandoned: Cell<bool>,
     /// Notified when the first connection opens, the last one closes, or the server stops.
@@ -69,10 +74,11 @@ impl ShardState {
     }
 
     /// Registers a connection until `leave` is called.
-    pub fn enter(&self, id: ConnectionId) -> Rc<ConnectionDeadlines> {
+    pub fn enter(&self, info: &Rc<ConnectionInfo>) -> Rc<ConnectionDeadlines> {
         let deadlines = Rc::new(ConnectionDeadlines::new(Instant::now()));
         let mut connections = self.connections.borrow_mut();
-        connections.insert(id, Rc::clone(&deadlines));
+        connections
+            .insert(info.id, Registered { info: info.clone(), deadlines: deadlines.clone() });
         self.counters.connections.add(1);
         if connections.len() == 1 {
             self.changed.notify_waiters();
@@ -86,6 +92,25 @@ impl ShardState {
         self.counters.connections.subtract(1);
         if connections.is_empty() {
             self.changed.notify_waiters();
+        }
+    }
+
+    pub fn connections(&self, from: ConnectionId, count_max: usize) -> Vec<Rc<ConnectionInfo>> {
+        self.connections
+            .borrow()
+            .range(from..)
+            .take(count_max)
+            .map(|(_, it)| it.info.clone())
+            .collect()
+    }
+
+    pub fn unmute(&self, is_affected: impl Fn(&Requester) -> bool) {
+        for Registered { info, deadlines } in self.connections.borrow().values() {
+            let mut activity = info.activity.borrow_mut();
+            if activity.muted_until.is_some() && is_affected(&activity.requester) {
+                activity.unmute(Instant::now());
+                deadlines.wake();
+            }
         }
     }
 
@@ -107,13 +132,13 @@ impl ShardState {
     pub fn stop(&self) {
         self.stopping.set(true);
         self.changed.notify_waiters();
-        self.connections.borrow().values().for_each(|deadlines| deadlines.wake());
+        self.connections.borrow().values().for_each(|it| it.deadlines.wake());
     }
 
     /// Ends all connections now.
     pub fn abandon(&self) {
         self.abandoned.set(true);
-        for deadlines in self.connections.borrow().values() {
+        for Registered { deadlines, .. } in self.connections.borrow().values() {
             deadlines.close(CloseReason::Abandoned);
         }
     }
@@ -133,7 +158,7 @@ impl ShardState {
             blocks_requests: self.is_over_unsent_limit()
                 && self.response_room.is_awaited(ReadPace::Prompt),
         };
-        for deadlines in self.connections.borrow().values() {
+        for Registered { deadlines, .. } in self.connections.borrow().values() {
             if let Some(reason) = deadlines.overdue(now, &self.timeouts, pressure) {
                 deadlines.close(reason);
             }
@@ -144,7 +169,9 @@ impl ShardState {
     /// Frees the pooled read buffers, and has unsent responses copied out of shared buffers.
     pub fn release_buffers(&self) {
         self.pool.clear();
-        for deadlines in self.connections.borrow().values().filter(|it| it.unsent.get() > 0) {
+        for Registered { deadlines, .. } in
+            self.connections.borrow().values().filter(|it| it.deadlines.unsent.get() > 0)
+        {
             deadlines.stalled.set(true);
             deadlines.wake();
         }

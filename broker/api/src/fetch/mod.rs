@@ -15,6 +15,6 @@ mod shard_reads;
 pub use cached_partition::{CachedPartition, PartitionKey, Partitions, SentState};
 pub use long_poll::{Fetched, LongPoll};
 pub use rack::{Reader, preferred_replica, returns_consumers};
-pub use session::{FetchContext, FetchSessions, SESSION_PARTITION_BYTES, SessionError};
+pub use session::{FetchContext, FetchSessions, SessionError};
 pub use session_partitions::SessionPartitions;
 pub use session_watch::{ReadConditions, SessionWatch};

@@ -5,14 +5,17 @@
 //! (`session_migration.rs`). This module does no I/O.
 //!
 //! Bounds: [`FetchSessions::new`] takes this shard's number of slots, and its sessions hold at most
-//! [`PARTITIONS_MAX`] partitions in total. A full cache evicts sessions that have been idle for
-//! [`EVICTION_MS`]; if there are none, the fetch is served without a session (session id 0). A
+//! [`SESSION_PARTITIONS_MAX`] partitions in total. A full cache evicts sessions that have been idle
+//! for [`EVICTION_MS`]. If there are none, it grows by up to a quarter for the clients that have
+//! room in the node's pools; other fetches are served without a session (session id 0). A
 //! session that migrates or grows and does not fit is dropped, and its client opens a new one.
 //!
 //! Invariants: an incremental request changes the session only if its epoch matches; a partition
 //! that returned records moves to the end of the order, so no partition starves.
 
-use context::MemoryBudget;
+use context::NodeContext;
+use context::pools::{SESSION_PARTITION_BYTES, SESSION_PARTITIONS_MAX};
+use limiter::{Holder, Holding, Pool};
 use metadata::TopicId;
 use runtime::collections::HashMap;
 
@@ -21,10 +24,6 @@ use super::session_partitions::SessionPartitions;
 
 /// `min.incremental.fetch.session.eviction.ms`.
 pub const EVICTION_MS: u64 = 120_000;
-/// Maximum partitions in all sessions of a shard; a small memory budget lowers it.
-const PARTITIONS_MAX: usize = 500_000;
-/// The memory of a partition in a session, with its subscription.
-pub const SESSION_PARTITION_BYTES: usize = 256;
 /// Maximum length of a topic name. Sessions also cache unknown topics, but never longer names.
 const NAME_BYTES_MAX: usize = 249;
 
@@ -111,11 +110,15 @@ pub(super) struct Session {
     partitions: SessionPartitions,
     /// The number of partitions lent to a request.
     lent: usize,
+    holder: Holder,
+    /// Of a slot and of the partitions. An idle session holds nothing, because it can be evicted.
+    holdings: [Option<Holding>; 2],
 }
 
 /// A [`Session`] in a form that can be sent to another shard.
 #[derive(Debug)]
 pub(super) struct SessionParts {
+    holder: Holder,
     epoch: i32,
     used_ms: u64,
     uses_topic_ids: bool,
@@ -127,6 +130,8 @@ pub(super) struct SessionParts {
 pub struct FetchSessions {
     pub(super) slots: usize,
     partitions_max: usize,
+    /// The node's pools of slots and of partitions.
+    pools: [Pool; 2],
     by_id: HashMap<i32, Session>,
 }
 
@@ -134,13 +139,20 @@ impl FetchSessions {
     /// A cache of at most `slots` sessions: this shard's share of
     /// `max.incremental.fetch.session.cache.slots`.
     pub fn new(slots: usize) -> FetchSessions {
-        FetchSessions { slots, partitions_max: PARTITIONS_MAX, by_id: HashMap::default() }
+        FetchSessions {
+            slots,
+            partitions_max: SESSION_PARTITIONS_MAX,
+            pools: Default::default(),
+            by_id: HashMap::default(),
+        }
     }
 
     /// The same cache, with no more partitions than fit the budget.
-    pub fn within(self, memory: &MemoryBudget) -> FetchSessions {
+    pub fn within(self, node: &NodeContext) -> FetchSessions {
+        let NodeContext { memory, pools, .. } = node;
+        let pools = [pools.fetch_sessions.clone(), pools.fetch_session_partitions.clone()];
         let partitions_max = memory.client_items_max(SESSION_PARTITION_BYTES, self.partitions_max);
-        FetchSessions { partitions_max, ..self }
+        FetchSessions { partitions_max, pools, ..self }
     }
 
     /// The number of open sessions.
@@ -216,6 +228,7 @@ impl FetchSessions {
     /// 0 if the cache is full.
     pub fn create(
         &mut self,
+        holder: Holder,
         mut partitions: Partitions,
         sent: &[SentState],
         uses_topic_ids: bool,
@@ -223,7 +236,7 @@ impl FetchSessions {
         mut random: impl FnMut() -> u64,
     ) -> i32 {
         let is_kept = !partitions.is_empty() && !has_long_names(&partitions);
-        if !is_kept || !self.make_room(partitions.len(), now_ms) {
+        if !is_kept || !self.make_room(&holder, partitions.len(), now_ms) {
             return 0;
         }
         for (cached, sent) in partitions.values_mut().zip(sent) {
@@ -236,7 +249,16 @@ impl FetchSessions {
             }
         };
         let partitions = SessionPartitions::new(partitions);
-        let session = Session { epoch: 1, used_ms: now_ms, uses_topic_ids, partitions, lent: 0 };
+        let mut session = Session {
+            epoch: 1,
+            used_ms: now_ms,
+            uses_topic_ids,
+            partitions,
+            lent: 0,
+            holder,
+            holdings: Default::default(),
+        };
+        session.update_holdings(&self.pools, now_ms);
         self.by_id.insert(id, session);
         id
     }
@@ -253,8 +275,9 @@ impl FetchSessions {
     }
 
     /// Inserts a session migrated from another shard, if it fits.
-    pub(super) fn put(&mut self, id: i32, session: Session, now_ms: u64) {
-        if self.make_room(session.partitions.all().len(), now_ms) {
+    pub(super) fn put(&mut self, id: i32, mut session: Session, now_ms: u64) {
+        if self.make_room(&session.holder, session.partitions.all().len(), now_ms) {
+            session.update_holdings(&self.pools, now_ms);
             self.by_id.insert(id, session);
         }
     }
@@ -264,12 +287,21 @@ impl FetchSessions {
         self.by_id.values().map(|session| session.partitions.all().len() + session.lent).sum()
     }
 
+    /// Brings the pools up to date with the sessions that have changed or become idle.
+    pub fn update_holdings(&mut self, now_ms: u64) {
+        self.by_id.values_mut().for_each(|session| session.update_holdings(&self.pools, now_ms));
+    }
+
     /// Evicts idle sessions until a new one of this size fits. Returns whether it does.
-    fn make_room(&mut self, partitions: usize, now_ms: u64) -> bool {
+    fn make_room(&mut self, holder: &Holder, partitions: usize, now_ms: u64) -> bool {
         while self.by_id.len() >= self.slots || self.partitions() + partitions > self.partitions_max
         {
             if !self.evict(now_ms) {
-                return false;
+                let admits = |pool: &Pool, amount| pool.admits(amount, || holder.clone());
+                return self.by_id.len() < self.slots + self.pools[0].limit() / 4
+                    && self.partitions() + partitions <= self.partitions_max / 4 * 5
+                    && admits(&self.pools[0], 1)
+                    && admits(&self.pools[1], partitions);
             }
         }
         true
@@ -288,24 +320,40 @@ impl FetchSessions {
 }
 
 impl Session {
+    fn update_holdings(&mut self, pools: &[Pool; 2], now_ms: u64) {
+        let is_idle = now_ms.saturating_sub(self.used_ms) >= EVICTION_MS;
+        let amounts = if is_idle { [0, 0] } else { [1, self.partitions.all().len() + self.lent] };
+        for ((pool, holding), amount) in pools.iter().zip(&mut self.holdings).zip(amounts) {
+            pool.track(holding, amount, || self.holder.clone());
+        }
+    }
+
     /// Converts the session into a form without thread-bound state.
     pub(super) fn into_parts(self) -> SessionParts {
-        let Session { epoch, used_ms, uses_topic_ids, partitions, .. } = self;
+        let Session { epoch, used_ms, uses_topic_ids, partitions, holder, .. } = self;
         let part = |(key, cached): (PartitionKey, CachedPartition)| {
             (key.topic_id, key.topic_name.to_string(), key.index, cached)
         };
         let partitions = partitions.into_ordered().into_iter().map(part).collect();
-        SessionParts { epoch, used_ms, uses_topic_ids, partitions }
+        SessionParts { holder, epoch, used_ms, uses_topic_ids, partitions }
     }
 
     /// Rebuilds the session on the receiving shard.
     pub(super) fn from_parts(parts: SessionParts) -> Session {
-        let SessionParts { epoch, used_ms, uses_topic_ids, partitions } = parts;
+        let SessionParts { holder, epoch, used_ms, uses_topic_ids, partitions } = parts;
         let partition = |(topic_id, topic_name, index, cached): (TopicId, String, i32, _)| {
             (PartitionKey { topic_id, topic_name: topic_name.into(), index }, cached)
         };
         let partitions = SessionPartitions::new(partitions.into_iter().map(partition).collect());
-        Session { epoch, used_ms, uses_topic_ids, partitions, lent: 0 }
+        Session {
+            epoch,
+            used_ms,
+            uses_topic_ids,
+            partitions,
+            lent: 0,
+            holder,
+            holdings: Default::default(),
+        }
     }
 }
 

@@ -1,15 +1,16 @@
 //! DescribeCluster (key 60): the nodes and their endpoints on the client's listener (KIP-700,
-//! KIP-919, KIP-1073). It also carries the queries of [`protocol::health`].
+//! KIP-919, KIP-1073). It also carries the queries of [`protocol::health`] and [`clients`].
 
 use context::Sharded;
 use metadata::{Broker, METADATA_GROUP, METADATA_SHARD, NodeId, node_of};
 use protocol::health::{Query, set_result};
 use protocol::messages::describe_cluster_response::DescribeClusterBroker;
 use protocol::messages::{BrokerId, DescribeClusterRequest, DescribeClusterResponse};
-use protocol::{ErrorCode, StrBytes};
+use protocol::{ErrorCode, StrBytes, clients};
 use runtime::task::compute;
 use server::Entrance;
 
+use crate::client_list;
 use crate::error_codes::KafkaCode;
 use crate::request_context::{Operation, RequestContext};
 
@@ -46,6 +47,13 @@ pub async fn handle(
             Err(denied) => return reject(denied.code(), denied.message().to_owned()),
         },
     };
+    let connections = match clients::requested(&request) {
+        None => None,
+        Some(from) => match ctx.cluster(Operation::Describe) {
+            Ok(cluster) => Some(client_list::page(cluster.shard(), from).await),
+            Err(denied) => return reject(denied.code(), denied.message().to_owned()),
+        },
+    };
     let view = ctx.metadata();
     let brokers = view.brokers().filter(|it| !it.node.fenced || request.include_fenced_brokers);
     let brokers = brokers.map(|Broker { id, node, host, port }| {
@@ -63,6 +71,9 @@ pub async fn handle(
         .with_brokers(brokers.collect());
     if request.include_cluster_authorized_operations {
         response.cluster_authorized_operations = ctx.cluster_operations();
+    }
+    if let Some(connections) = connections {
+        clients::set_page(&mut response, connections);
     }
     if let Some(result) = result {
         set_result(&mut response, view.freshness(), &result);

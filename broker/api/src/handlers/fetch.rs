@@ -17,7 +17,6 @@ use protocol::fetch::FetchRequestView;
 use protocol::{ErrorCode, Uuid};
 use replica::{ReadLimits, ReadPart, ReadResult};
 use runtime::time::{Instant, timeout};
-use security::QuotaKind;
 use server::{MemoryPermit, Reply};
 
 use self::plan::{Fetcher, PartitionResponse, Plan, pace, prepare, read_limits, withhold_revoked};
@@ -51,7 +50,7 @@ pub async fn handle(mut ctx: RequestContext, body: Bytes, mut permit: MemoryPerm
         Ok(context) => context,
         Err(code) => return session_error(&ctx, code),
     };
-    if ctx.is_over_quota(QuotaKind::ConsumerByteRate) {
+    if ctx.is_out_of_fetch_credit() {
         return over_quota(&ctx, context);
     }
     let (fetcher, limits) = (Fetcher::of(&ctx, &request), read_limits(&ctx, &request));
@@ -143,8 +142,10 @@ async fn read<'a>(
             ctx.read(&mut plan.parts, &mut poll, context.session()).await;
         fill_in(&mut plan.results, results, ctx.version());
         let Some((session, wait)) = context.session().zip(wait) else {
-            if plan.parts.shards() > 1 {
-                trim(&mut plan.results, context, bytes_max);
+            // The client's other connections may have used the quota while this fetch waited.
+            let quota_bytes = ctx.fetch_quota_bytes().unwrap_or(usize::MAX);
+            if plan.parts.shards() > 1 || quota_bytes < bytes_max {
+                trim(&mut plan.results, context, bytes_max.min(quota_bytes));
             }
             return Some((plan, budget?));
         };

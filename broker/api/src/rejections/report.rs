@@ -8,6 +8,7 @@ use runtime::time::Instant;
 use server::Reply;
 
 use crate::request_context::RequestContext;
+use crate::table::APIS;
 
 /// Steps of a protocol rather than problems. They are counted, and logged only at DEBUG.
 const ROUTINE: [ErrorCode; 5] = [
@@ -48,7 +49,9 @@ impl<'a> Rejections<'a> {
         if ROUTINE.contains(&error) || is_probe || is_being_created {
             return tracing::debug!(api, %error, client_id, %peer, "responded with a routine error");
         }
-        let admitted = limiter.borrow_mut().admit((row, error), client_id, Instant::now());
+        let now = Instant::now();
+        ctx.connection.activity.borrow_mut().record_error(APIS[row].key, error, now);
+        let admitted = limiter.borrow_mut().admit((row, error), client_id, now);
         let Some(suppressed) = admitted else { return };
         let (resource, cause) = describe();
         let given = |text| Some(excerpt(text)).filter(|text| !text.is_empty());

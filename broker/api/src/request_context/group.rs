@@ -1,7 +1,5 @@
 //! Access to groups, through their coordinators.
 
-use std::rc::Rc;
-
 use cluster::ChangeError;
 use context::Sharded;
 use futures_util::future::join_all;
@@ -12,11 +10,10 @@ use security::{Operation, Resource};
 use server::MemoryPermit;
 
 use super::{Authorized, Denied, RequestContext};
-use crate::shard::ApiShard;
 
 /// A group, which need not exist.
 pub struct Group<'a> {
-    shard: &'a Rc<ApiShard>,
+    ctx: &'a RequestContext,
     id: &'a str,
 }
 
@@ -27,7 +24,7 @@ impl RequestContext {
         operation: Operation,
         id: &'a str,
     ) -> Result<Authorized<Group<'a>>, Denied> {
-        self.authorize(operation, Resource::group(id), Group { shard: &self.shard, id })
+        self.authorize(operation, Resource::group(id), Group { ctx: self, id })
     }
 
     /// Creates the topic of the group coordinators, unless it exists.
@@ -65,7 +62,7 @@ impl RequestContext {
 impl Group<'_> {
     /// Sends a request to the group's coordinator.
     pub async fn call(&self, request: Request) -> Result<Response, GroupError> {
-        self.shard.groups.call_coordinator(self.id, request).await
+        self.ctx.shard.groups.call_coordinator_for(self.ctx.requester(), self.id, request).await
     }
 
     /// Like [`Group::call`], for requests that may wait for a whole rebalance. `held` is released
@@ -75,16 +72,20 @@ impl Group<'_> {
         request: Request,
         held: MemoryPermit,
     ) -> Result<Response, GroupError> {
-        self.shard.groups.call_coordinator_deferred(self.id, request, held).await
+        self.ctx
+            .shard
+            .groups
+            .call_coordinator_deferred(self.ctx.requester(), self.id, request, held)
+            .await
     }
 
     /// The index of the group's `__consumer_offsets` partition, once the topic exists.
     pub fn offsets_partition(&self) -> Option<i32> {
-        Some(self.shard.groups.placement_of(self.id)?.id.index)
+        Some(self.ctx.shard.groups.placement_of(self.id)?.id.index)
     }
 
     /// The partition whose leader coordinates the group, once its topic exists.
     pub fn coordinator(&self) -> Option<PartitionPlacement> {
-        self.shard.groups.placement_of(self.id)
+        self.ctx.shard.groups.placement_of(self.id)
     }
 }

@@ -2,14 +2,19 @@
 //!
 //! A request is served in full; its response carries the time until the client is within its quota
 //! again, and the connection is muted for that long. Source: Kafka's `RequestHandlerHelper`.
+//!
+//! The consumers of an exhausted quota take turns: each gets a small response on credit, and then
+//! waits for the debt of all. Serving only while there is no debt was rejected, because the
+//! consumers then race for that moment, and the same one can lose every time.
 
 use std::future::poll_fn;
 use std::time::Duration;
 
+use limiter::Requester;
 use protocol::ApiKey;
 use runtime::helper_time;
 use runtime::time::Instant;
-use security::{Quota, QuotaKind};
+use security::{Balance, Quota, QuotaKind};
 use server::Reply;
 
 use super::RequestContext;
@@ -17,12 +22,32 @@ use crate::table::APIS;
 
 /// A new connection that would have to wait longer than this is closed instead (KIP-612).
 const CONNECTION_DELAY_MAX: Duration = Duration::from_secs(1);
+/// A fetch may return this many seconds of its quota, however little is left.
+const FETCH_SECONDS_MIN: f64 = 0.25;
+/// A fetch is throttled for at most this multiple of the time that its own bytes take of the quota.
+const FETCH_THROTTLE_RATIO_MAX: f64 = 20.0;
 
 impl RequestContext {
+    /// The sender of the request, as shared pools count it.
+    pub fn requester(&self) -> Requester {
+        self.record_requester();
+        self.connection.activity.borrow().requester.clone()
+    }
+
+    /// Records the sender of the request in its connection.
+    pub fn record_requester(&self) {
+        let (user, client_id) = (self.identity.principal.quota_user(), self.header.client_id());
+        self.connection.activity.borrow_mut().identify(user, client_id);
+    }
+
     /// Charges `amount` to a quota of this client. Returns the `throttle_time_ms` of the response,
     /// which also covers the request quota. An amount of zero only reads.
     pub fn charge(&self, kind: QuotaKind, amount: usize) -> i32 {
-        let throttle = self.debt(kind, amount as f64).max(self.request_throttle());
+        let throttle = match kind {
+            QuotaKind::ConsumerByteRate => self.charge_fetch(amount),
+            _ => self.debt(kind, amount as f64),
+        };
+        let throttle = throttle.max(self.request_throttle());
         i32::try_from(throttle.as_micros().div_ceil(1000)).unwrap_or(i32::MAX)
     }
 
@@ -49,9 +74,44 @@ impl RequestContext {
         self.debt(kind, 0.0) >= Duration::from_millis(1)
     }
 
-    /// The most that the client can use at once without being throttled, if it has such a quota.
-    pub fn burst(&self, kind: QuotaKind) -> Option<usize> {
-        self.with_quota(kind, |quota| (quota.limit * self.burst_time(kind).as_secs_f64()) as usize)
+    /// The bytes that a fetch may return now, if the client has a quota. At least one, which gets the
+    /// first batch.
+    pub fn fetch_quota_bytes(&self) -> Option<usize> {
+        self.with_quota(QuotaKind::ConsumerByteRate, |quota| {
+            let available = self.charge_quota_bucket(quota, 0.0).available;
+            (available.max(quota.limit * FETCH_SECONDS_MIN) as usize).max(1)
+        })
+    }
+
+    /// Whether the client owes so much of its quota that this connection gets no records.
+    pub fn is_out_of_fetch_credit(&self) -> bool {
+        let is_out = |quota: &Quota<'_>| {
+            self.charge_quota_bucket(quota, 0.0).debt > self.fetch_credit(quota)
+        };
+        self.with_quota(QuotaKind::ConsumerByteRate, is_out).unwrap_or(false)
+    }
+
+    /// From half a burst to a whole one. A connection that fetches little has most, so that any
+    /// number of backlog readers leave some for it.
+    fn fetch_credit(&self, quota: &Quota<'_>) -> Duration {
+        let (burst, last) =
+            (self.burst_time(quota.kind), self.connection.activity.borrow().fetched_bytes);
+        burst - last.map_or(burst, |bytes| fetch_throttle_max(quota, bytes)).min(burst / 2)
+    }
+
+    fn charge_fetch(&self, bytes: usize) -> Duration {
+        let throttle = self.with_quota(QuotaKind::ConsumerByteRate, |quota| {
+            let debt = self.charge_quota_bucket(quota, bytes as f64).debt;
+            let is_withheld = bytes == 0 && debt > self.fetch_credit(quota);
+            let last = &mut self.connection.activity.borrow_mut().fetched_bytes;
+            if is_withheld {
+                last.get_or_insert(0);
+                return debt;
+            }
+            *last = Some(bytes);
+            debt.min(fetch_throttle_max(quota, bytes))
+        });
+        throttle.unwrap_or_default()
     }
 
     /// Counts a new connection against the quota of its address. Returns how long to mute it, or
@@ -64,7 +124,7 @@ impl RequestContext {
         let Some(quota) = image.security().quotas().for_address(self.connection.peer.ip()) else {
             return Some(Duration::ZERO);
         };
-        let delay = self.charge_quota_bucket(&quota, 1.0);
+        let delay = self.charge_quota_bucket(&quota, 1.0).debt;
         if delay > CONNECTION_DELAY_MAX {
             self.charge_quota_bucket(&quota, -1.0);
             return None;
@@ -107,7 +167,7 @@ impl RequestContext {
     }
 
     pub(super) fn debt(&self, kind: QuotaKind, amount: f64) -> Duration {
-        let debt = self.with_quota(kind, |quota| self.charge_quota_bucket(quota, amount));
+        let debt = self.with_quota(kind, |quota| self.charge_quota_bucket(quota, amount).debt);
         match (kind, debt.unwrap_or_default()) {
             // A pause of the whole process must not silence a client for many times as long.
             (QuotaKind::RequestPercentage, debt) => debt.min(self.config().access.quota_window),
@@ -123,7 +183,7 @@ impl RequestContext {
         self.shard.image().security().quotas().for_client(kind, user, client_id).as_ref().map(f)
     }
 
-    fn charge_quota_bucket(&self, quota: &Quota<'_>, amount: f64) -> Duration {
+    fn charge_quota_bucket(&self, quota: &Quota<'_>, amount: f64) -> Balance {
         let now = Duration::from_nanos(Instant::now().as_nanos());
         self.shard.node.quota_buckets.charge(quota, amount, self.burst_time(quota.kind), now)
     }
@@ -134,4 +194,9 @@ impl RequestContext {
             _ => self.config().access.quota_burst,
         }
     }
+}
+
+fn fetch_throttle_max(quota: &Quota<'_>, bytes: usize) -> Duration {
+    let seconds = FETCH_THROTTLE_RATIO_MAX * bytes as f64 / quota.limit;
+    Duration::try_from_secs_f64(seconds).unwrap_or(Duration::MAX)
 }

@@ -7,7 +7,7 @@ use config::ShareGroupConfig;
 use group_coordinator::{GroupError, Request, Response};
 use metadata::{FormatVersion, PartitionId, TopicId};
 use runtime::time::Instant;
-use security::{Operation, QuotaKind, Resource};
+use security::{Operation, Resource};
 use share::{Acquired, FetchLimits, FetchPart, Member, Position, ShareGroupError};
 use share_coordinator::{Acknowledgements, PartitionKey, SessionError, SessionFetch};
 
@@ -62,7 +62,9 @@ impl ShareGroup<'_> {
         forgotten: Vec<PartitionKey>,
     ) -> Result<SessionFetch, SessionError> {
         let (share, connection) = (&self.ctx.shard.share, self.ctx.connection.id.0);
-        share.session_fetch(member, connection, epoch, requested, forgotten).await
+        share
+            .session_fetch(member, self.ctx.requester(), connection, epoch, requested, forgotten)
+            .await
     }
 
     /// Advances a member's session for a request that only acknowledges.
@@ -99,14 +101,13 @@ impl ShareGroup<'_> {
         deadline: Instant,
     ) -> Vec<(PartitionId, Result<Acquired, ShareGroupError>)> {
         let (shard, connection) = (&self.ctx.shard, &self.ctx.connection);
-        // At least one byte, which gets the first batch.
-        let burst = self.ctx.burst(QuotaKind::ConsumerByteRate).map_or(usize::MAX, |it| it.max(1));
-        let bytes_max = limits.bytes_max.min(burst);
         let budgeted = async || {
             let has_room = wait_for_room(shard, connection.read_pace(), connection.gone()).await;
             // Checked after every wait, in which the client's other connections may use the quota.
-            let is_within_quota = !self.ctx.is_over_quota(QuotaKind::ConsumerByteRate);
+            let is_within_quota = !self.ctx.is_out_of_fetch_credit();
             (has_room && is_within_quota && self.may_acquire()).then(|| {
+                let bytes_max =
+                    limits.bytes_max.min(self.ctx.fetch_quota_bytes().unwrap_or(usize::MAX));
                 let budget = response_budget(shard, bytes_max, bytes_max, 1);
                 (FetchLimits { bytes_max: budget.bytes_max(), ..limits }, budget)
             })
@@ -164,7 +165,13 @@ impl ShareGroup<'_> {
 
     async fn check_empty(&self, create: bool) -> Result<(), GroupError> {
         let request = Request::CheckShareGroup { group_id: self.id.clone(), create };
-        match self.ctx.shard.groups.call_coordinator(&self.id, request).await? {
+        match self
+            .ctx
+            .shard
+            .groups
+            .call_coordinator_for(self.ctx.requester(), &self.id, request)
+            .await?
+        {
             Response::CheckShareGroup(is_empty) if is_empty? => Ok(()),
             _ => Err(GroupError::NonEmptyGroup),
         }

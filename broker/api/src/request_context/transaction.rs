@@ -7,6 +7,7 @@ use cluster::ChangeError;
 use context::Sharded;
 use coordinator_core::Marker;
 use futures_util::future::join_all;
+use limiter::Requester;
 use metadata::{FormatVersion, PartitionPlacement};
 use security::{Operation, Resource};
 use transaction_coordinator::{self as txn, ListFilter, Listing, Reply, Request, TransactionError};
@@ -18,6 +19,7 @@ use crate::shard::ApiShard;
 /// A transactional id, which need not exist.
 pub struct Transaction<'a> {
     coordinators: Rc<TransactionShard>,
+    requester: Requester,
     id: &'a str,
 }
 
@@ -33,7 +35,8 @@ impl RequestContext {
         id: &'a str,
     ) -> Result<Authorized<Transaction<'a>>, Denied> {
         let id = self.transactional_id(operation, id)?;
-        Ok(id.map(|id| Transaction { coordinators: coordinators(&self.shard), id }))
+        let (coordinators, requester) = (coordinators(&self.shard), self.requester());
+        Ok(id.map(|id| Transaction { coordinators, requester, id }))
     }
 
     /// Whether every node supports transactions.
@@ -90,7 +93,8 @@ impl RequestContext {
 impl<'a> Transaction<'a> {
     /// Any transactional id, for a client that acts as a node of the cluster.
     pub fn of_cluster(cluster: &Cluster<'_>, id: &'a str) -> Authorized<Transaction<'a>> {
-        Authorized(Transaction { coordinators: coordinators(cluster.shard()), id })
+        let coordinators = coordinators(cluster.shard());
+        Authorized(Transaction { coordinators, requester: Requester::default(), id })
     }
 
     /// Runs an operation in the id's coordinator.
@@ -118,6 +122,9 @@ impl<'a> Transaction<'a> {
         if self.coordinators.images.current().format_version() < FormatVersion::V3 {
             return Err(TransactionError::CoordinatorNotAvailable);
         }
-        self.coordinators.call_coordinator(self.id, request).await.flatten()
+        self.coordinators
+            .call_coordinator_for(self.requester.clone(), self.id, request)
+            .await
+            .flatten()
     }
 }

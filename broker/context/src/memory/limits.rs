@@ -77,7 +77,8 @@ impl MemoryBudget {
             ("millrace.connection.unsent.bytes", (share(MemoryShare::Responses) / 16).max(MIB)),
             ("millrace.replica.lag.max.bytes", (share(MemoryShare::Wal) / 2).max(2 * MIB)),
             ("millrace.producer.ids.max", producers.max(10_000)),
-            ("max.connections", connections.max(1_000)),
+            // More than the default of `max.connections.per.ip`, so one address cannot take all.
+            ("max.connections", connections.max(1_100)),
             ("millrace.node.partitions.max", self.partitions_max()),
             ("millrace.telemetry.series.max", series.max(1_000)),
             // Unless the key is set, uploads take their part of the share first.
@@ -259,7 +260,7 @@ mod tests {
             fitted(&text, 1).1.limits.connections_max
         };
         assert_eq!(connections_max("PLAINTEXT://:9092"), 5_242);
-        assert_eq!(connections_max("PLAINTEXT://:9092,SSL://:9093"), 1_000);
+        assert_eq!(connections_max("PLAINTEXT://:9092,SSL://:9093"), 1_100);
     }
 
     fn advanced_keys() -> impl Iterator<Item = &'static config::Key> {

@@ -213,8 +213,7 @@ pub(super) fn check_memory(
 ) -> Result<(), Rejection> {
     let (bytes, cx) = (operation.group.bytes, &*operation.cx);
     let has_room = bytes <= cx.settings.members_bytes_max
-        && cx.shard_members_bytes + bytes - bytes_before.min(bytes)
-            <= cx.settings.shard_members_bytes_max;
+        && cx.may_grow_members(&operation.group.id, bytes.saturating_sub(bytes_before));
     match bytes <= bytes_before || has_room {
         true => Ok(()),
         false => Err(GroupError::GroupMaxSizeReached

@@ -81,7 +81,7 @@ impl GroupCoordinator {
         if !is_usable {
             return Err(not_found(id, group_type, !is_new));
         }
-        if is_new && (self.groups.len() >= self.settings.groups_max || self.is_shard_full()) {
+        if is_new && !self.may_store(id, 0) {
             let message = "The coordinator has reached its limit on groups.";
             return Err(GroupError::GroupMaxSizeReached.because(message));
         }

@@ -1,6 +1,7 @@
 //! Large groups, and the limits on what clients can make a coordinator store.
 
 use group_coordinator::*;
+use limiter::Pool;
 
 use super::client::{Client, GROUP, send};
 use crate::world::World;
@@ -70,8 +71,12 @@ fn a_static_member_that_is_replaced_during_an_assignment_gets_its_partitions() {
 #[test]
 fn joins_beyond_the_memory_limits_are_rejected_and_store_nothing() {
     for settings in [
-        Settings { members_bytes_max: 10_000, ..Settings::default() },
-        Settings { shard_members_bytes_max: 10_000, ..Settings::default() },
+        Settings {
+            members_bytes_max: 10_000,
+            members_pool: Pool::of_items(usize::MAX),
+            ..Settings::default()
+        },
+        Settings { members_pool: Pool::of_items(10_000), ..Settings::default() },
     ] {
         let mut world = World::new(settings);
         let client = |index| Client::new(GroupType::Consumer, &format!("member-{index}"));
@@ -82,14 +87,15 @@ fn joins_beyond_the_memory_limits_are_rejected_and_store_nothing() {
         assert!(heartbeat(&mut world, &mut clients[99]).is_err());
         assert_eq!(heartbeat(&mut world, &mut clients[0]), Ok(()));
         assert_eq!(world.log.len(), records);
-        assert!(world.coordinator.members_bytes() <= 10_000);
+        assert!(world.settings.members_pool.used() <= 10_000);
         world.coordinator.assert_invariants();
     }
 }
 
 #[test]
 fn the_number_of_groups_and_the_length_of_ids_are_limited() {
-    let mut world = World::new(Settings { groups_max: 1, ..Settings::default() });
+    let mut world =
+        World::new(Settings { groups_pool: Pool::of_items(1_500), ..Settings::default() });
     let mut join = |group_id: &str, member_id: &str| {
         let mut client = Client::new(GroupType::Share, member_id);
         client.request.group_id = group_id.into();

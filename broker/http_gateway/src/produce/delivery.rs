@@ -142,7 +142,7 @@ async fn send(
     let sent =
         kafka::exchange::<ProduceResponse>(broker, &user.caller, leader, PRODUCE_VERSION, frame);
     let (response, throttle) = kafka::within(RESPONSE_TIMEOUT, leader, sent).await?;
-    user.gateway.producer.throttles.record(user.name(), throttle);
+    user.gateway.producer.throttles.record(user, throttle);
     let results = response.responses.into_iter().flat_map(|topic| topic.partition_responses);
     Ok(results.map(|result| (result.index, result)).collect())
 }

@@ -42,7 +42,7 @@ pub(crate) async fn produce<T: Send + 'static>(
 ) -> Result<(T, Outcome)> {
     call.user.authorize(Operation::Write, Resource::topic(topic))?;
     let producer = &call.user.gateway.producer;
-    producer.throttles.wait(call.user.name()).await?;
+    producer.throttles.wait(&call.user).await?;
     call.load().await?;
     let fill = Arc::new(fill);
     let build = |destination: Destination| {

@@ -18,6 +18,9 @@ use crate::topic_partition::{Positions, TopicPartition};
 use crate::user::User;
 
 const BYTES_MAX: i32 = 512 << 10;
+/// A throttled reader asks again after this time, in case its quota has changed. The leader returns
+/// no records while it is far over the quota.
+const THROTTLE_PAUSE_MAX: Duration = Duration::from_secs(5);
 /// A fetch with an error returns at once, so the next one is delayed.
 const FAILURE_PAUSE: Duration = Duration::from_millis(100);
 
@@ -101,7 +104,7 @@ async fn fill(
     let (response, memory) = loop {
         reservation.await_input(bytes).await?;
         let (response, throttle) = request::send(user, leader, wanted, 0, BYTES_MAX).await?;
-        fetched.pause = throttle;
+        fetched.pause = throttle.min(THROTTLE_PAUSE_MAX);
         let all = response.responses.iter().flat_map(|topic| &topic.partitions);
         bytes = all.filter_map(|found| found.records.as_ref()).map(Bytes::len).sum();
         match reservation.charge_input(bytes) {

@@ -2,11 +2,13 @@
 //!
 //! One task, on shard 0. The limits of the layers keep the bytes in use within the budget; this
 //! task deals with what they do not count: free slabs, the allocator's free pages, and buffers that
-//! are pinned by small slices. It also publishes the use of the shares that have no gauge.
+//! are pinned by small slices. It also publishes the use of the shares that have no gauge, and
+//! the warnings about shared pools.
 
 use std::rc::Rc;
 use std::time::Duration;
 
+use api::PoolMonitor;
 use context::memory::{CONNECTION_BYTES, PARTITION_BYTES, PRODUCER_STATE_BYTES};
 use context::{LogRateLimiter, MemoryShare, NodeContext, ShardMetrics, Sharded};
 use futures_util::future::join_all;
@@ -83,6 +85,7 @@ async fn run_memory_loop(shard: Rc<Shard>) {
     let (mut bursts, warning) = (BurstDetector::default(), LogRateLimiter::default());
     let (mut work, mut rate, mut checked) = (work_done(node), 0, Instant::now());
     let (mut estimated_at, mut resident_min) = (None, 0);
+    let mut pools = PoolMonitor::new(node.clone());
     loop {
         sleep(if rate >= BURST_RATE_MIN { BUSY_INTERVAL } else { IDLE_INTERVAL }).await;
         let (before, interval) = (work, checked.elapsed());
@@ -102,13 +105,14 @@ async fn run_memory_loop(shard: Rc<Shard>) {
             estimated_at = None;
         }
         // An idle node's other shards are not woken.
-        if estimated_at.replace(work) != Some(work) {
+        if estimated_at.replace(work) != Some(work) || pools.has_warnings() {
             let used = shard.shards().map(|to| shard.on(to, estimate_use));
             let used = join_all(used).await;
             for (at, estimate) in estimates.iter_mut().enumerate() {
                 estimate.resize(used.iter().map(|of_shard| of_shard[at]).sum());
             }
         }
+        pools.check(shard.api.image()).await;
     }
 }
 
@@ -149,6 +153,10 @@ async fn release(shard: &Rc<Shard>, is_short: bool, has_traffic: bool) {
 
 async fn estimate_use(shard: Rc<Shard>) -> [usize; ESTIMATED.len()] {
     let (metrics, raft) = (&shard.metrics, shard.replicas.raft.stats());
+    shard.api.update_pools();
+    // The pools belong to the node, so only one shard counts them.
+    let coordinator_bytes =
+        if shard.api.id.0 == 0 { shard.node.pools.coordinator_bytes() } else { 0 };
     // Unflushed entries count as tail cache.
     let log_bytes = raft.log_bytes.saturating_sub(metrics.undestaged_bytes.get() as usize);
     let connections = metrics.network.get().map_or(0, |it| it.connections.get());
@@ -157,8 +165,7 @@ async fn estimate_use(shard: Rc<Shard>) -> [usize; ESTIMATED.len()] {
         shard.cluster.peers.queued_bytes(),
         metrics.partitions.get() as usize * PARTITION_BYTES,
         metrics.producer_states.get() as usize * PRODUCER_STATE_BYTES
-            + shard.groups.memory_bytes()
-            + shard.transactions.coordinators.memory_bytes()
+            + coordinator_bytes
             + shard.api.session_bytes(),
         connections as usize * CONNECTION_BYTES,
     ]

@@ -11,7 +11,7 @@ use crate::node::requests::alter_broker;
 use crate::node::{Node, eventually};
 
 /// Runs the command line with `input`, and returns its output or its error, in single spaces.
-fn millrace(node: &Node, line: &str, input: &str) -> Result<String, String> {
+pub(super) fn millrace(node: &Node, line: &str, input: &str) -> Result<String, String> {
     let mut command = Command::new(env!("CARGO_BIN_EXE_millrace"));
     command.args(line.split(' ')).args(["-b", &node.address]);
     command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());

@@ -53,9 +53,12 @@ fn pages_show_the_other_nodes_while_one_is_down() {
     let configs = console.get("configs/3");
     let id = configs.as_array().unwrap().iter().find(|it| it["name"] == "node.id").unwrap();
     assert_eq!(id["value"], "3");
+    let _open = cluster.connect(2);
+    assert_eq!(console.get("clients/3:0")["clients"][0]["node"], 3);
+    assert_eq!(console.get("clients/4:0")["clients"], json!([]));
 
     cluster.kill(2);
-    for route in ["drives", "backups", "transactions"] {
+    for route in ["drives", "backups", "transactions", "clients"] {
         eventually(route, || {
             (column(&console.get(route)["failures"], "node") == json!([3])).then_some(())
         });

@@ -43,7 +43,7 @@ fn the_gateway_has_the_tls_users_and_acls_of_the_broker() {
 #[test]
 fn a_user_over_its_quota_gets_429_and_stores_nothing_more() {
     let data = tempfile::tempdir().unwrap();
-    let node = Node::start(data.path(), 1, &[]);
+    let node = Node::start(data.path(), 1, &["quota.window.num=101"]);
     create(&node, "t", 1, &[]);
     let entity = QuotaEntity::from_components([("user", None)]).unwrap();
     node.client().access().alter_quotas(&entity, &[("producer_byte_rate", Some(100.0))]).unwrap();
@@ -52,6 +52,8 @@ fn a_user_over_its_quota_gets_429_and_stores_nothing_more() {
     let reply = http.send(POST, "2");
     assert!(reply.status == 429 && reply.head.contains("retry-after: "), "{}", reply.head);
     assert_eq!(stored(node.client(), "t").len(), 1);
+    node.client().access().alter_quotas(&entity, &[("producer_byte_rate", Some(1e9))]).unwrap();
+    http.call(POST, "3");
 }
 
 #[test]

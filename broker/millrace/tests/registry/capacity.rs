@@ -30,6 +30,9 @@ fn a_version_and_the_whole_registry_are_limited() {
     assert_eq!(rest.call("DELETE /subjects/s0", &NONE), Ok(json!([1])));
     assert_eq!(rest.call("DELETE /subjects/s0?permanent=true", &NONE), Ok(json!([1])));
     assert_eq!(add(9), Ok(10));
+    assert_eq!(rest.register("s10", &documented(10, 300_000)), Err(42205));
+    assert_eq!(rest.register("orders", &documented(10, 300_000)), Ok(11));
+    crate::access::pools::wait_for_warning(&node, r#"holder is subject "s*""#);
 }
 
 #[test]

@@ -5,16 +5,22 @@
 //! gets. A producer whose state was evicted or has expired may continue at any sequence, as in
 //! Kafka since 2.5.
 //!
+//! A full shard keeps a reserve for the topics that have few states. A state records no user or
+//! client id, and followers would know neither.
+//!
 //! States that come from a checkpoint or from another replica carry times of another clock, which
 //! may have been wrong by any amount. None of a partition's states is therefore removed during the
 //! retry window that follows their restoration.
 
 use std::cell::RefCell;
+use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::Duration;
 
+use context::pools::PoolUsage;
 use context::{Images, LogRateLimiter, ShardContext};
-use metadata::FormatVersion;
+use limiter::room_for;
+use metadata::{FormatVersion, TopicId};
 use partition::{Eviction, ProducerBudget, ProducerCounts, ProducerStates};
 use record::BatchHeader;
 use runtime::time::{Instant, wall_clock_ms};
@@ -25,6 +31,8 @@ use crate::partitions::table::Partitions;
 
 /// Shortest time between two log lines of one kind.
 const LOG_INTERVAL: Duration = Duration::from_secs(10);
+/// Shortest time between two counts for the health warning.
+const REPORT_INTERVAL: Duration = Duration::from_secs(2);
 /// The fewest producers that a partition keeps while it is copied: the source may have a larger
 /// bound.
 const COPIED_PRODUCERS_MIN: usize = 50_000;
@@ -37,6 +45,9 @@ pub struct ProducerLimiter {
     images: Images,
     partitions: Partitions,
     budget: RefCell<ProducerBudget>,
+    /// The states of each topic. Counted when a full shard first needs them after an audit.
+    by_topic: RefCell<Option<BTreeMap<TopicId, usize>>>,
+    reports: LogRateLimiter,
     /// The wall clock at the start, and the monotonic clock at the same moment.
     started: (i64, Instant),
     eviction_log: LogRateLimiter,
@@ -56,6 +67,8 @@ impl ProducerLimiter {
             images: images.clone(),
             partitions: partitions.clone(),
             budget: RefCell::new(budget),
+            by_topic: RefCell::default(),
+            reports: LogRateLimiter::default(),
             started: (wall_clock_ms(), Instant::now()),
             eviction_log: LogRateLimiter::default(),
             rejection_log: LogRateLimiter::default(),
@@ -96,7 +109,7 @@ impl ProducerLimiter {
             return Ok(());
         }
         self.audit_producers_if_due();
-        if has_room() {
+        if has_room() || self.take_from_reserve(partition.id.topic) {
             return Ok(());
         }
         self.shard.metrics.producer_state_rejections.add(1);
@@ -109,6 +122,45 @@ impl ProducerLimiter {
             );
         }
         Err(AppendError::TooManyProducers)
+    }
+
+    fn take_from_reserve(&self, topic: TopicId) -> bool {
+        let mut by_topic = self.by_topic.borrow_mut();
+        let held = by_topic.get_or_insert_with(|| self.count_by_topic()).entry(topic).or_default();
+        let limit = self.shard.node.config.limits.producer_ids_max;
+        let has_room = room_for(*held, self.budget.borrow().counted_states(), limit) > 0;
+        *held += usize::from(has_room);
+        has_room
+    }
+
+    fn count_by_topic(&self) -> BTreeMap<TopicId, usize> {
+        let mut counts = BTreeMap::new();
+        for partition in self.partitions.owned() {
+            *counts.entry(partition.id.topic).or_default() +=
+                partition.state.borrow().producers().len();
+        }
+        counts
+    }
+
+    /// Reports or clears the warning that the shard is near its bound. No partition may be borrowed.
+    pub fn report_usage(&self) {
+        let node = &self.shard.node;
+        let mut usage = PoolUsage {
+            name: &format!("producer states on shard {}", self.shard.id.0),
+            used: self.budget.borrow().states(),
+            limit: node.config.limits.producer_ids_max,
+            remedy: "reuse producers, or raise millrace.producer.ids.max",
+        };
+        if !usage.is_nearly_full() {
+            usage.report(&node.warnings, || None);
+        } else if self.reports.is_due(REPORT_INTERVAL) {
+            // The estimate includes the partitions that have gone since the last audit.
+            let (counts, image) = (self.count_by_topic(), self.images.current());
+            usage.used = counts.values().sum();
+            let named =
+                counts.iter().filter_map(|(id, n)| Some((&image.topic_by_id(*id)?.name, *n)));
+            usage.report(&node.warnings, || usage.largest("topic", named));
+        }
     }
 
     /// Records the state or fence that one batch has added to a partition, if any.
@@ -214,6 +266,7 @@ impl ProducerLimiter {
                 );
             }
         }
+        self.by_topic.take();
         budget.audited(now, states - evicted, spared);
         self.bound_fences(&mut budget, &partitions);
         self.shard.metrics.producer_states.set((budget.states() + budget.fences()) as u64);

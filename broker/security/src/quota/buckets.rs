@@ -5,6 +5,9 @@
 //! hold per node, however connections spread over shards. It costs one short lock, and only for
 //! requests that have a quota.
 //!
+//! As in Kafka, usage is forgotten after the quota window, so a debt that the window's usage does
+//! not explain is dropped. Mutations are the exception there too (KIP-599).
+//!
 //! Buckets are keyed by a randomly keyed hash, so that long client ids take no memory. A bucket that
 //! is full equals a new one and can be dropped. If a stripe has no room even so, a user's further
 //! client ids share one bucket, which throttles more but never less.
@@ -25,10 +28,64 @@ const SWEEP_INTERVAL: Duration = Duration::from_secs(1);
 /// The longest throttle time that a response can carry.
 const THROTTLE_MAX: Duration = Duration::from_millis(i32::MAX as u64);
 
-#[derive(Debug)]
+/// The time of a burst is divided into this many samples; one more is being filled.
+const SAMPLES: u32 = 10;
+
+/// The state of a quota after a charge.
+#[derive(Clone, Copy, Debug)]
+pub struct Balance {
+    /// What can be used now without a throttle.
+    pub available: f64,
+    /// The time until the debt is repaid.
+    pub debt: Duration,
+}
+
+#[derive(Debug, Default)]
 struct QuotaBucket {
     tokens: TokenBucket,
     full_at: Duration,
+    /// The limit at the last charge.
+    limit: f64,
+    /// The usage within the window, newest first, and the number of the newest sample.
+    samples: [f64; SAMPLES as usize + 1],
+    sample: u64,
+}
+
+impl QuotaBucket {
+    fn charge(
+        &mut self,
+        quota: &Quota<'_>,
+        amount: f64,
+        burst: Duration,
+        now: Duration,
+    ) -> Balance {
+        let capacity = (quota.limit * burst.as_secs_f64()).min(f64::MAX);
+        let forgets = quota.kind != QuotaKind::ControllerMutationRate;
+        self.tokens.refill(quota.limit, capacity, now);
+        let recent = self.usage_in_window(burst, now);
+        let is_raised = quota.limit > std::mem::replace(&mut self.limit, quota.limit);
+        // The margin keeps a client that returns slightly early from getting a new burst.
+        let is_outdated = -self.tokens.tokens() > recent + capacity / f64::from(SAMPLES);
+        if is_raised || (forgets && is_outdated) {
+            self.tokens.take(self.tokens.tokens() - (capacity - recent));
+        }
+        // A refund beyond the capacity is dropped by the next refill.
+        self.tokens.take(amount);
+        self.samples[0] += amount;
+        let time_until = |tokens| self.tokens.time_until(tokens, quota.limit).min(THROTTLE_MAX);
+        let remembered = if forgets { burst.saturating_mul(2) } else { Duration::MAX };
+        self.full_at = now + time_until(capacity).min(remembered);
+        Balance { available: self.tokens.tokens().max(0.0), debt: time_until(0.0) }
+    }
+
+    fn usage_in_window(&mut self, burst: Duration, now: Duration) -> f64 {
+        let sample = now.div_duration_f64(burst / SAMPLES) as u64;
+        let passed = (sample.saturating_sub(self.sample) as usize).min(self.samples.len());
+        self.sample = self.sample.max(sample);
+        self.samples.rotate_right(passed);
+        self.samples[..passed].fill(0.0);
+        self.samples.iter().sum::<f64>().max(0.0)
+    }
 }
 
 #[derive(Debug, Default)]
@@ -55,16 +112,16 @@ pub struct QuotaBuckets {
 }
 
 impl QuotaBuckets {
-    /// Adds `amount`, in the unit of the quota times seconds, and returns the time until the debt
-    /// is repaid. `burst` is the time for which an idle client can save up; `now` is the time on
-    /// the node's monotonic clock. An amount of zero only reads, and a negative one is a refund.
+    /// Adds `amount`, in the unit of the quota times seconds. `burst` is the time for which an idle
+    /// client can save up; `now` is the time on the node's monotonic clock. An amount of zero only
+    /// reads, and a negative one is a refund.
     pub fn charge(
         &self,
         quota: &Quota<'_>,
         amount: f64,
         burst: Duration,
         now: Duration,
-    ) -> Duration {
+    ) -> Balance {
         let key = |client_id, address| -> u64 {
             self.hasher.hash_one::<(QuotaKind, _, Option<&str>, _)>((
                 quota.kind, quota.user, client_id, address,
@@ -80,15 +137,8 @@ impl QuotaBuckets {
             chosen = key(None, None);
             stripe = lock(chosen);
         }
-        let capacity = (quota.limit * burst.as_secs_f64()).min(f64::MAX);
-        let full = QuotaBucket { tokens: TokenBucket::holding(capacity), full_at: now };
-        let bucket = stripe.buckets.entry(chosen).or_insert(full);
-        bucket.tokens.refill(quota.limit, capacity, now);
-        // A refund beyond the capacity is dropped by the next refill.
-        bucket.tokens.take(amount);
-        let time_until = |tokens| bucket.tokens.time_until(tokens, quota.limit).min(THROTTLE_MAX);
-        bucket.full_at = now + time_until(capacity);
-        time_until(0.0)
+        // A new bucket starts full, because its limit is raised from zero.
+        stripe.buckets.entry(chosen).or_default().charge(quota, amount, burst, now)
     }
 }
 
@@ -106,20 +156,43 @@ mod tests {
     #[test]
     fn a_burst_is_free_and_a_debt_is_repaid_at_the_current_rate() {
         let (buckets, quota, secs) = (QuotaBuckets::default(), quota("a"), Duration::from_secs);
-        assert_eq!(buckets.charge(&quota, 1000.0, BURST, secs(0)), secs(0));
-        assert_eq!(buckets.charge(&quota, 400.0, BURST, secs(0)), secs(4));
-        assert_eq!(buckets.charge(&quota, 0.0, BURST, secs(2)), secs(2));
+        assert_eq!(buckets.charge(&quota, 1000.0, BURST, secs(0)).debt, secs(0));
+        assert_eq!(buckets.charge(&quota, 400.0, BURST, secs(0)).debt, secs(4));
+        assert_eq!(buckets.charge(&quota, 0.0, BURST, secs(2)).debt, secs(2));
         let raised = Quota { limit: 200.0, ..quota };
-        assert_eq!(buckets.charge(&raised, 0.0, BURST, secs(2)), secs(1));
-        assert_eq!(buckets.charge(&quota, 1100.0, BURST, secs(1000)), secs(1));
-        assert_eq!(buckets.charge(&self::quota("b"), 1000.0, BURST, secs(1000)), secs(0));
+        assert_eq!(buckets.charge(&raised, 800.0, BURST, secs(2)).debt, secs(1));
+        assert_eq!(buckets.charge(&quota, 1100.0, BURST, secs(1000)).debt, secs(1));
+        assert_eq!(buckets.charge(&self::quota("b"), 1000.0, BURST, secs(1000)).debt, secs(0));
+    }
+
+    #[test]
+    fn a_debt_ends_with_the_window_even_if_light_use_goes_on() {
+        let (buckets, quota, secs) = (QuotaBuckets::default(), quota("a"), Duration::from_secs);
+        let mutations = Quota { kind: QuotaKind::ControllerMutationRate, ..quota };
+        for (quota, end) in [(quota, Some(11)), (mutations, None)] {
+            buckets.charge(&quota, 100_000.0, BURST, secs(0));
+            let is_free = |at: &u64| buckets.charge(&quota, 1.0, BURST, secs(*at)).debt.is_zero();
+            assert_eq!((1..99).find(is_free), end);
+        }
+    }
+
+    #[test]
+    fn a_client_that_waits_out_its_throttles_gets_its_rate_with_requests_of_any_size() {
+        for amount in [50, 600, 5000] {
+            let (buckets, mut now) = (QuotaBuckets::default(), Duration::ZERO);
+            for _ in 0..100 {
+                now += buckets.charge(&quota("a"), amount as f64, BURST, now).debt;
+            }
+            assert_eq!(now + BURST, Duration::from_secs(amount));
+        }
     }
 
     #[test]
     fn a_flood_of_client_ids_is_bounded_and_throttled_and_later_forgotten() {
         let buckets = QuotaBuckets::default();
         let count = || buckets.stripes.iter().map(|s| s.lock().unwrap().buckets.len()).sum();
-        let charge = |id: usize, now| buckets.charge(&quota(&id.to_string()), 1000.0, BURST, now);
+        let charge =
+            |id: usize, now| buckets.charge(&quota(&id.to_string()), 1000.0, BURST, now).debt;
         let ids = STRIPES * STRIPE_BUCKETS_MAX + 100;
         let throttled = (0..ids).filter(|id| !charge(*id, Duration::ZERO).is_zero()).count();
         let held: usize = count();

@@ -5,6 +5,6 @@ mod buckets;
 mod entity;
 mod table;
 
-pub use buckets::QuotaBuckets;
+pub use buckets::{Balance, QuotaBuckets};
 pub use entity::{EntityName, InvalidQuota, QuotaEntity, QuotaKind, QuotaValue};
 pub use table::{Quota, Quotas};

@@ -2,6 +2,7 @@
 
 pub mod access;
 pub mod backups;
+pub mod clients;
 pub mod configs;
 pub mod connectors;
 pub mod drives;

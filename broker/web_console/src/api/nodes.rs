@@ -14,7 +14,7 @@ use crate::error::{ApiError, Result};
 #[derive(Serialize)]
 pub struct Failure {
     pub node: i32,
-    error: String,
+    pub error: String,
 }
 
 /// The response of each node that gave one, and the other nodes.

@@ -50,7 +50,7 @@ fn order(context: &mut FetchContext) -> Vec<i32> {
 fn opened(sessions: &mut FetchSessions, indexes: &[i32]) -> i32 {
     let all = named(indexes);
     let results = vec![sent(5, 0); all.len()];
-    sessions.create(all, &results, false, 0, || 77)
+    sessions.create(Holder::default(), all, &results, false, 0, || 77)
 }
 
 #[test]
@@ -165,7 +165,7 @@ fn a_migrated_session_keeps_its_epoch_order_and_sent_offsets() {
 #[test]
 fn a_session_that_migrates_to_a_full_cache_is_dropped() {
     let (mut here, mut there) = (FetchSessions::new(1), FetchSessions::new(1));
-    here.create(named(&[0]), &[sent(0, 0)], false, 0, || 5);
+    here.create(Holder::default(), named(&[0]), &[sent(0, 0)], false, 0, || 5);
     let id = opened(&mut there, &[0]);
     here.put(id, there.take(id).unwrap(), 0);
     assert!(!here.contains(id) && here.contains(5));
@@ -176,14 +176,18 @@ fn the_total_number_of_cached_partitions_is_bounded() {
     let mut s = FetchSessions { partitions_max: 4, ..FetchSessions::new(9) };
     let id = opened(&mut s, &[0, 1, 2]);
     let results = [sent(0, 0); 2];
-    assert_eq!(s.create(named(&[0, 1]), &results, false, 1, || 9), 0, "served without one");
+    assert_eq!(
+        s.create(Holder::default(), named(&[0, 1]), &results, false, 1, || 9),
+        0,
+        "served without one"
+    );
     let context = s.open(id, 1, false, named(&[2, 3]), &[], 1).expect("one partition is new");
     respond(&mut s, context, &[]);
     let grown = s.open(id, 2, false, named(&[4]), &[], 1);
     assert_eq!(grown.unwrap_err(), SessionError::NotFound);
     assert!(s.is_empty(), "its client opens another one");
     opened(&mut s, &[0, 1, 2]);
-    assert_eq!(s.create(named(&[0, 1]), &results, false, EVICTION_MS, || 9), 9);
+    assert_eq!(s.create(Holder::default(), named(&[0, 1]), &results, false, EVICTION_MS, || 9), 9);
     assert_eq!(s.len(), 1);
 }
 
@@ -195,7 +199,11 @@ fn overlong_topic_names_are_not_cached() {
         Partitions::from_iter([(key, CachedPartition::requested(0, 1024, -1, -1))])
     };
     let mut s = FetchSessions::new(9);
-    assert_eq!(s.create(long(), &[sent(0, 0)], false, 0, || 9), 0, "served without one");
+    assert_eq!(
+        s.create(Holder::default(), long(), &[sent(0, 0)], false, 0, || 9),
+        0,
+        "served without one"
+    );
     let id = opened(&mut s, &[0]);
     assert_eq!(s.open(id, 1, false, long(), &[], 0).unwrap_err(), SessionError::NotFound);
     assert!(s.is_empty());
@@ -205,7 +213,23 @@ fn overlong_topic_names_are_not_cached() {
 fn a_full_cache_opens_no_session_until_one_can_be_evicted() {
     let mut s = FetchSessions::new(1);
     opened(&mut s, &[0]);
-    assert_eq!(s.create(named(&[1]), &[sent(0, 0)], false, 1, || 9), 0);
-    assert_eq!(s.create(named(&[1]), &[sent(0, 0)], false, EVICTION_MS, || 9), 9);
+    assert_eq!(s.create(Holder::default(), named(&[1]), &[sent(0, 0)], false, 1, || 9), 0);
+    assert_eq!(
+        s.create(Holder::default(), named(&[1]), &[sent(0, 0)], false, EVICTION_MS, || 9),
+        9
+    );
     assert_eq!(s.len(), 1);
+}
+
+#[test]
+fn a_full_cache_has_room_for_another_client_and_idle_sessions_hold_nothing() {
+    let mut s = FetchSessions { pools: [64, 999].map(Pool::of_items), ..FetchSessions::new(64) };
+    let mut opens = |client_id: &str, id| {
+        let requester = limiter::Requester { user: "u".into(), client_id: client_id.into() };
+        s.create(requester.holder_of(""), named(&[0]), &[sent(0, 0)], false, 0, || id) != 0
+    };
+    assert_eq!((1..99).filter(|id| opens("flood", *id)).count(), 64);
+    assert!(opens("other", 99));
+    s.update_holdings(EVICTION_MS);
+    assert_eq!((s.len(), s.pools[0].used()), (65, 0));
 }

@@ -31,7 +31,7 @@ use crate::request_context::{
 };
 
 /// Maximum number of ACLs in a cluster.
-const ACLS_MAX: usize = 200_000;
+pub(crate) const ACLS_MAX: usize = 200_000;
 /// Maximum filters without a resource name in one DeleteAcls request; each visits every pattern.
 const SCANS_MAX: usize = 100;
 /// A pattern with more ACLs is listed in several parts, because each part is built as structs.

@@ -24,7 +24,7 @@ use crate::codec::{decode, respond};
 use crate::request_context::RequestContext;
 
 /// Maximum number of limits in a cluster.
-const QUOTAS_MAX: usize = 200_000;
+pub(crate) const QUOTAS_MAX: usize = 200_000;
 
 const MATCH_EXACT: i8 = 0;
 const MATCH_DEFAULT: i8 = 1;

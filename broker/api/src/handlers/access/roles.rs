@@ -21,7 +21,7 @@ use super::outcome::{ApiError, Outcome, fields, invalid, too_many, wire};
 use crate::request_context::RequestContext;
 
 /// Maximum pairs of role and member in a cluster.
-const MEMBERSHIPS_MAX: usize = 200_000;
+pub(crate) const MEMBERSHIPS_MAX: usize = 200_000;
 /// Maximum roles of one member, each of which costs time in every access check.
 const ROLES_PER_MEMBER_MAX: usize = 100;
 /// The memory of one member in a response, without its name.

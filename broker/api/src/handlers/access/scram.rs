@@ -29,7 +29,7 @@ use crate::codec::{decode, respond};
 use crate::request_context::{CommitError, RequestContext, SECURITY_RECORDS_MAX};
 
 /// Maximum number of users with SCRAM credentials in a cluster.
-const USERS_MAX: usize = 100_000;
+pub(crate) const USERS_MAX: usize = 100_000;
 
 /// Handles a DescribeUserScramCredentials request. No users means all users.
 pub async fn describe(mut ctx: RequestContext, body: Bytes, mut permit: MemoryPermit) -> Reply {

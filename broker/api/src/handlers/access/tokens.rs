@@ -26,7 +26,7 @@ use crate::error_codes::KafkaCode;
 use crate::request_context::{Authorized, RequestContext, TokenStore};
 
 /// Maximum tokens in a cluster, and of one requester. Every authenticated user can create them.
-const TOKENS_MAX: usize = 50_000;
+pub(crate) const TOKENS_MAX: usize = 50_000;
 const REQUESTER_TOKENS_MAX: usize = 5_000;
 /// One requester may fill this fraction of the memory for tokens.
 const REQUESTER_BYTES_DIVISOR: usize = 10;
@@ -123,15 +123,20 @@ async fn issue(
     Ok((token, secret))
 }
 
+/// The memory of a token, with the roles that `tokens` has for it.
+pub(crate) fn token_bytes(tokens: &Tokens, token: &DelegationToken) -> usize {
+    let principals = token.principals().chain(tokens.roles(&token.id).unwrap_or_default());
+    TOKEN_BYTES + principals.map(|it| PRINCIPAL_BYTES + it.as_str().len()).sum::<usize>()
+}
+
 /// Whether `tokens` and `new` are within the limits on their number and their memory.
 fn has_room(tokens: &Tokens, new: &DelegationToken, bytes_max: usize) -> bool {
     let (mut total_bytes, mut own_bytes, mut own) = (0, 0, 0);
     for token in tokens.iter().chain([new]) {
-        let principals = token.principals().chain(tokens.roles(&token.id).unwrap_or_default());
-        let principals: usize = principals.map(|it| PRINCIPAL_BYTES + it.as_str().len()).sum();
-        total_bytes += TOKEN_BYTES + principals;
+        let bytes = token_bytes(tokens, token);
+        total_bytes += bytes;
         if token.requester == new.requester {
-            own_bytes += TOKEN_BYTES + principals;
+            own_bytes += bytes;
             own += 1;
         }
     }

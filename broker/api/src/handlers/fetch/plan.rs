@@ -8,7 +8,6 @@ use protocol::{ErrorCode, Uuid};
 use replica::{Read, ReadLimits, ReadPart};
 use runtime::collections::HashSet;
 use runtime::task::yield_if_slice_used;
-use security::QuotaKind;
 
 use crate::error_codes::KafkaCode;
 use crate::fetch::{FetchContext, PartitionKey, Reader};
@@ -126,7 +125,7 @@ pub fn read_limits(ctx: &RequestContext, request: &FetchRequestView) -> ReadLimi
     let bytes_max = request.max_bytes.clamp(0, i32::MAX) as usize;
     let node_limits = &ctx.config().limits;
     let bytes_max = bytes_max.min(node_limits.fetch_bytes_max);
-    let bytes_max = bytes_max.min(ctx.burst(QuotaKind::ConsumerByteRate).unwrap_or(usize::MAX));
+    let bytes_max = bytes_max.min(ctx.fetch_quota_bytes().unwrap_or(usize::MAX));
     // Capped because a disconnect goes unnoticed if the client has pipelined another request.
     let wait =
         Duration::from_millis(request.max_wait_ms.max(0) as u64).min(node_limits.idle_timeout);

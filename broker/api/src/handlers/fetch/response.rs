@@ -115,7 +115,8 @@ fn update_session(
         }
         FetchContext::Full { partitions, uses_topic_ids } => {
             let all: Vec<SentState> = states.collect();
-            sessions.create(partitions, &all, uses_topic_ids, now_ms, runtime::random::u64)
+            let holder = ctx.requester().holder_of("");
+            sessions.create(holder, partitions, &all, uses_topic_ids, now_ms, runtime::random::u64)
         }
     };
     ctx.metrics().fetch_sessions.set(sessions.len() as u64);

@@ -79,7 +79,7 @@ fn clients_that_stop_reading_do_not_keep_the_memory_that_another_needs() {
 
 #[test]
 fn a_stream_is_charged_to_the_fetch_quota() {
-    let (_data, node) = start(&[]);
+    let (_data, node) = start(&["quota.window.num=101"]);
     create(&node, "t", 1, &[]);
     let entity = QuotaEntity::from_components([("user", None)]).unwrap();
     node.client().access().alter_quotas(&entity, &[("consumer_byte_rate", Some(100.0))]).unwrap();
@@ -90,4 +90,6 @@ fn a_stream_is_charged_to_the_fetch_quota() {
     for _ in 0..2 {
         assert_eq!(source.line().unwrap(), ": keep-alive");
     }
+    node.client().access().alter_quotas(&entity, &[("consumer_byte_rate", None)]).unwrap();
+    assert_eq!(source.texts(1), ["throttled"]);
 }

@@ -1,0 +1,38 @@
+//! The warnings about shared pools.
+
+use super::commands::millrace;
+use super::guarded::{GUEST, Wire};
+use super::rules::metadata;
+use crate::node::records::create;
+use crate::node::requests::{BY_NAME_MAX, fetch};
+use crate::node::{Node, eventually};
+
+fn health(node: &Node) -> String {
+    millrace(node, "cluster health", "").expect("a warning leaves the cluster healthy")
+}
+
+pub fn wait_for_warning(node: &Node, text: &str) {
+    eventually(text, || health(node).contains(text).then_some(()));
+}
+
+#[test]
+fn health_names_the_largest_holder_from_80_percent_until_there_is_room_again() {
+    let data = tempfile::tempdir().unwrap();
+    let settings = [
+        "max.connections=50",
+        "max.incremental.fetch.session.cache.slots=10",
+        "millrace.node.partitions.max=10",
+    ];
+    let node = Node::start(data.path(), 2, &settings);
+    create(&node, "t", 8, &[]);
+    wait_for_warning(&node, r#"at 80% of their limit, and the largest holder is topic "t" (80%)"#);
+    let mut wires: Vec<_> = (0..40).map(|_| Wire::open(GUEST, &node.address)).collect();
+    wires.iter_mut().for_each(|it| drop(it.call(12, &metadata("t"))));
+    wait_for_warning(&node, r#"holder is address "127.0.0.2""#);
+    for mut wire in wires.into_iter().take(8) {
+        wire.client_id = "app\n7";
+        wire.call(BY_NAME_MAX, &fetch("t", 0..1).with_session_epoch(0).with_max_wait_ms(0));
+    }
+    wait_for_warning(&node, r#"holder is user "ANONYMOUS" (80%), client id "app\n*" (80%)"#);
+    eventually("the connections have room", || (!health(&node).contains(GUEST)).then_some(()));
+}
