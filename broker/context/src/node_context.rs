@@ -9,11 +9,13 @@ use metadata::NodeId;
 use security::QuotaBuckets;
 use server::ConnectionLimits;
 
+use crate::checked_clock::CheckedClock;
 use crate::disk_lag::DiskLag;
 use crate::drives::Drives;
 use crate::memory::{HostMemory, MemoryBudget};
 use crate::metrics::NodeMetrics;
 use crate::node_setup::NodeSetup;
+use crate::pools::Pools;
 use crate::problems::Problems;
 
 /// The node's shared state. Read-only, except for counters, flags, and what the running node learns
@@ -30,10 +32,14 @@ pub struct NodeContext {
     pub drives: Drives,
     /// How far the writes of this node and of its peers lag.
     pub disk_lag: DiskLag,
+    /// The time by which data expires.
+    pub clock: CheckedClock,
     /// Counters of all shards.
     pub metrics: NodeMetrics,
     /// What `millrace cluster health` reports about this node.
     pub problems: Problems,
+    /// What will become a problem unless an operator acts. The cluster still counts as healthy.
+    pub warnings: Problems,
     /// Set when every shard serves, cleared when the node stops.
     pub ready: Arc<AtomicBool>,
     /// The HTTP requests that a shutdown waits for, before it clears `ready`.
@@ -55,6 +61,8 @@ pub struct NodeContext {
     pub connections: Arc<ConnectionLimits>,
     /// The usage of client quotas, counted over all shards.
     pub quota_buckets: QuotaBuckets,
+    /// The state that clients have created, counted over all shards.
+    pub pools: Pools,
 }
 
 impl NodeContext {
@@ -75,11 +83,14 @@ impl NodeContext {
             connections,
             drives: Drives::new(config.data_dir.clone(), config.drives.cordoned.clone()),
             disk_lag: DiskLag::new(shards),
+            clock: CheckedClock::default(),
             quota_buckets: QuotaBuckets::default(),
+            pools: Pools::new(&config, &memory, shards),
             memory,
             config,
             metrics: NodeMetrics::new(shards),
             problems: Problems::default(),
+            warnings: Problems::default(),
             ready: Arc::default(),
             http_drain: Arc::default(),
             cluster_id: OnceLock::new(),

@@ -16,6 +16,7 @@ use context::Sharded;
 use coordinator_core::{
     Clock, ClusterMetadata, EffectsOf, Event, EventOf, MetadataDelta, RequestToken, StateMachine,
 };
+use limiter::Requester;
 use metadata::PartitionId;
 use runtime::collections::HashMap;
 use runtime::sync::{Notify, oneshot};
@@ -57,10 +58,14 @@ enum State<M> {
     Closed,
 }
 
+pub(crate) fn monotonic_ms() -> i64 {
+    (Instant::now().as_nanos() / 1_000_000) as i64
+}
+
 /// The current time, as the coordinator takes it.
-pub(crate) fn clock() -> Clock {
-    let monotonic_ms = (Instant::now().as_nanos() / 1_000_000) as i64;
-    Clock { monotonic_ms, wall_ms: runtime::time::wall_clock_ms() }
+fn clock(shard: &context::ShardContext) -> Clock {
+    let (wall_ms, expiry_ms) = (runtime::time::wall_clock_ms(), shard.node.clock.expiry_ms());
+    Clock { monotonic_ms: monotonic_ms(), wall_ms, expiry_ms }
 }
 
 /// The pending response to a submitted request.
@@ -99,6 +104,7 @@ impl<S: Coordinator> CoordinatorShard<S> {
     pub(crate) async fn submit(
         self: Rc<Self>,
         runtime: &Rc<CoordinatorRuntime<S>>,
+        requester: Requester,
         request: RequestOf<S>,
     ) -> Result<PendingResponse<S>, RuntimeError> {
         let policy = S::Machine::policy(&request);
@@ -116,17 +122,7 @@ impl<S: Coordinator> CoordinatorShard<S> {
         if policy.may_append && self.outbox.borrow().is_full() {
             return Err(RuntimeError::NotAvailable);
         }
-        if policy.may_append {
-            let all = runtime.sum(S::stored_bytes);
-            self.modify(|machine| {
-                let elsewhere = all - S::stored_bytes(machine);
-                S::set_stored_bytes_elsewhere(machine, elsewhere);
-            });
-        }
-        if policy.uses_shared_memory {
-            let all: usize = runtime.inspect(S::Machine::shared_bytes).into_iter().sum();
-            self.modify(|machine| machine.set_shared_bytes_elsewhere(all - machine.shared_bytes()));
-        }
+        self.modify(|machine| machine.set_requester(requester));
         let token = RequestToken(self.next_token.replace(self.next_token.get() + 1));
         let (tx, receiver) = oneshot::channel();
         self.waiting.borrow_mut().insert(token, tx);
@@ -153,7 +149,7 @@ impl<S: Coordinator> CoordinatorShard<S> {
         }
         let timeout_ms = S::commit_timeout(&runtime.shard.node.config).as_millis();
         let timeout_ms = i64::try_from(timeout_ms).unwrap_or(i64::MAX);
-        let at = clock().monotonic_ms.saturating_add(timeout_ms);
+        let at = monotonic_ms().saturating_add(timeout_ms);
         self.forget_completed();
         self.deadlines.borrow_mut().push(at, token);
         runtime.schedule_deadline(Some(at));
@@ -187,7 +183,7 @@ impl<S: Coordinator> CoordinatorShard<S> {
         runtime: &Rc<CoordinatorRuntime<S>>,
         event: EventOf<S::Machine>,
     ) {
-        self.step(runtime, |machine| machine.handle(event, clock()));
+        self.step(runtime, |machine| machine.handle(event, clock(&runtime.shard)));
     }
 
     /// Publishes a metadata change to the state machine.
@@ -200,7 +196,7 @@ impl<S: Coordinator> CoordinatorShard<S> {
         if let State::Loading(deleted) = &mut *self.state.borrow_mut() {
             deleted.extend_from_slice(&delta.deleted_topics);
         }
-        self.step(runtime, |machine| machine.on_metadata(metadata, delta, clock()));
+        self.step(runtime, |machine| machine.on_metadata(metadata, delta, clock(&runtime.shard)));
     }
 
     /// Installs the loaded state machine and starts serving.
@@ -211,7 +207,7 @@ impl<S: Coordinator> CoordinatorShard<S> {
         };
         self.state.replace(State::Ready(machine));
         self.changed.notify_waiters();
-        self.step(runtime, |machine| machine.finish_load(clock()));
+        self.step(runtime, |machine| machine.finish_load(clock(&runtime.shard)));
         let delta = MetadataDelta { is_initial: true, deleted_topics, ..MetadataDelta::default() };
         self.on_metadata(runtime, &image_metadata::view(runtime.images.current()), &delta);
     }

@@ -5,6 +5,7 @@
 
 mod busy;
 mod sick_disks;
+mod warnings;
 
 use crate::batches::{of_size, send_once};
 use crate::shared::topic_name;
