@@ -272,6 +272,17 @@ mod tests {
     }
 
     #[test]
+    fn a_union_is_compared_by_its_branch_and_not_by_its_wrapper() {
+        let record = with_value(br#"{"day": {"string": "2020-01-01"}}"#);
+        let matching = ["value.day", r#"value.day < "2025-01-01""#, "value.day.string"];
+        assert_filters(
+            record,
+            &matching,
+            &[r#"value.day > "2025-01-01""#, r#"value.day ~ "ring""#],
+        );
+    }
+
+    #[test]
     fn fix_tags_are_found_by_number_and_name_also_after_a_prefix_and_within_json() {
         let message = "8=FIX.4.4|35=D|44=101.50|448=A|448=B|95=5|96=|54=2|10=000|";
         let wire = message.replace('|', "\x01");

@@ -204,10 +204,15 @@ impl<'a> Json<'a> {
     pub(crate) fn union_branch(self) -> Option<Json<'a>> {
         let (name, value) = self.sole_member()?;
         let name = name.string()?;
-        let is_type = AVRO_TYPES.iter().any(|it| *it.as_bytes() == *name)
-            || name.contains(&b'.')
-            || name.first().is_some_and(u8::is_ascii_uppercase);
-        is_type.then_some(value)
+        let is_named = name.contains(&b'.') || name.first().is_some_and(u8::is_ascii_uppercase);
+        is_named.then_some(value).or_else(|| self.unnamed_branch())
+    }
+
+    /// The value within a wrapper that has the name of one of Avro's own types.
+    pub(crate) fn unnamed_branch(self) -> Option<Json<'a>> {
+        let (name, value) = self.sole_member()?;
+        let name = name.string()?;
+        AVRO_TYPES.iter().any(|it| *it.as_bytes() == *name).then_some(value)
     }
 
     fn children(self, kind: Kind) -> impl Iterator<Item = Json<'a>> {

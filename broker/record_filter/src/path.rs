@@ -31,6 +31,12 @@ fn search(json: Json<'_>, path: &[Step], holds: &dyn Fn(Json<'_>) -> bool, quote
     }
     let below = |inner: Json<'_>, rest: &[Step]| {
         let unwrapped = |branch: Json<'_>| search(branch, rest, holds, quoted);
+        // The text of `{"string": "a"}` sorts after every date and word.
+        if rest.is_empty()
+            && let Some(branch) = inner.unnamed_branch()
+        {
+            return unwrapped(branch);
+        }
         search(inner, rest, holds, quoted)
             || !names_member(inner, rest) && inner.union_branch().is_some_and(unwrapped)
     };
