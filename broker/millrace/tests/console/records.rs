@@ -83,6 +83,31 @@ fn pages_and_searches_return_each_record_once() {
 }
 
 #[test]
+fn a_late_event_does_not_hide_the_newest_matches_of_its_partition() {
+    let data = tempfile::tempdir().unwrap();
+    let node = Node::start(data.path(), 1, &[]);
+    let console = Console::at(&node.http_url("console"));
+    // The late event is the last match, or the record at which the first step ends.
+    for (topic, late) in [("match", 99), ("step", 200)] {
+        create(&node, topic, 2, &[("retention.ms", "-1")]);
+        for (partition, first_ms) in [(0, 10_000), (1, 100)] {
+            let mut client = node.client();
+            let mut writer = client.writer(topic, Some(partition), Codec::None).unwrap();
+            for n in 0..1224 {
+                let timestamp_ms = if (partition, n) == (0, late) { 1 } else { first_ms + n };
+                let value = Some(format!("{}", n < 100).into_bytes());
+                writer
+                    .write(&NewRecord { key: None, value, headers: vec![], timestamp_ms })
+                    .unwrap();
+            }
+            writer.flush().unwrap();
+        }
+        let found = console.search_all(topic, json!({ "filter": { "text": "true" } }));
+        assert!(found[..100].iter().all(|it| it["partition"] == 0), "{:?}", numbers(&found));
+    }
+}
+
+#[test]
 fn the_console_takes_the_units_and_positions_of_the_command_line() {
     let data = tempfile::tempdir().unwrap();
     let node = Node::start(data.path(), 1, &[]);

@@ -8,7 +8,7 @@ use std::cmp::Reverse;
 use std::collections::{BinaryHeap, VecDeque};
 
 use super::page::{Kept, PAGE_BYTES_MAX, Page};
-use super::scan::{Scan, Unread};
+use super::scan::{LATE_RECORDS_MAX, Scan, Unread};
 use crate::error::Result;
 
 /// Before a further step, the records that wait for their turn are reduced to this size.
@@ -105,13 +105,19 @@ impl Source {
 
     /// The highest rank has the turn. `None` once the partition is finished.
     fn rank(&self, is_newest_first: bool) -> Option<i128> {
-        let time_ms = match self.waiting.front() {
-            Some((record, _)) => Some(record.timestamp_ms),
+        let time_ms = match self.time_ms_at(0, is_newest_first) {
+            Some(time_ms) => Some(time_ms),
             None if self.unread.range.is_empty() => return None,
             None => self.unread.reached_ms,
         };
         let sign = if is_newest_first { 1 } else { -1 };
         Some(time_ms.map_or(i128::MAX, |it| sign * i128::from(it)))
+    }
+
+    /// The time at which a waiting record has its turn.
+    fn time_ms_at(&self, index: usize, is_newest_first: bool) -> Option<i64> {
+        let count = if is_newest_first { LATE_RECORDS_MAX } else { 1 };
+        self.waiting.iter().skip(index).take(count).map(|(record, _)| record.timestamp_ms).max()
     }
 
     fn take(&mut self) -> Option<Kept> {
@@ -136,12 +142,12 @@ impl Source {
 
     /// Keeps the first `count` waiting records, and makes the partition unread from the next one.
     fn give_back(&mut self, count: usize, is_newest_first: bool) {
+        self.unread.reached_ms = self.time_ms_at(count, is_newest_first).or(self.unread.reached_ms);
         for (record, unparsed) in self.waiting.drain(count..).rev() {
             match is_newest_first {
                 true => self.unread.range.end = record.offset + 1,
                 false => self.unread.range.start = record.offset,
             }
-            self.unread.reached_ms = Some(record.timestamp_ms);
             self.waiting_bytes -= size(&record);
             self.unparsed = unparsed;
         }

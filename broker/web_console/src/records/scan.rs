@@ -20,6 +20,9 @@ const FETCH_BYTES: i32 = 128 << 10;
 const SPAN_BYTES: usize = 1 << 20;
 const SPAN_GROWTH_MAX: usize = 8;
 const SPAN_MAX: i64 = 1 << 30;
+/// Read backwards, a partition is as new as the newest of this many records. Otherwise one late
+/// event would hold back all the newer records before it.
+pub const LATE_RECORDS_MAX: usize = 32;
 
 /// What remains of a partition.
 #[derive(Clone, Debug)]
@@ -95,12 +98,12 @@ impl Scan<'_> {
         Ok(last_ms)
     }
 
-    /// Returns the timestamp of the first record that it has read.
+    /// Returns the newest timestamp of the first records that it has read.
     fn step_backwards(&mut self, unread: &mut Unread, page: &mut Page) -> Result<Option<i64>> {
         let Unread { partition, range, span, .. } = unread;
         let (start, before) = (range.end.saturating_sub(*span).max(range.start), self.wanted_bytes);
         let (mut newest, mut has_evicted, mut next) = (page.remainder(), false, start);
-        let mut first_ms = None;
+        let (mut first_ms, mut seen) = (None, 0);
         while next < range.end {
             if self.wanted_bytes - before > SPAN_BYTES * SPAN_GROWTH_MAX {
                 // These records are much larger than the previous ones: retry with a shorter span.
@@ -111,7 +114,10 @@ impl Scan<'_> {
             if let Some(pacer) = self.pacer {
                 pacer.wait(self.deadline);
             }
-            let see = &mut |time_ms| first_ms = first_ms.or(Some(time_ms));
+            let see = &mut |time_ms| {
+                seen += 1;
+                first_ms = first_ms.max((seen <= LATE_RECORDS_MAX).then_some(time_ms));
+            };
             next = self.fetch(*partition, next..range.end, see, &mut |record| {
                 has_evicted |= newest.push_evicting(record);
                 ControlFlow::Continue(())
