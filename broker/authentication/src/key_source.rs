@@ -89,6 +89,12 @@ impl KeySources {
         Ok(source)
     }
 
+    /// The config keys of the sources that have never been fetched.
+    pub fn missing(&self) -> Vec<String> {
+        let all = self.0.lock().expect(NO_PANIC);
+        all.values().filter(|it| it.keys().is_empty()).map(|it| it.url.key.clone()).collect()
+    }
+
     /// Refreshes the sources that are due, and forgets those that no listener uses.
     pub fn refresh(&self, now_ms: i64) {
         let mut all = self.0.lock().expect(NO_PANIC);

@@ -155,6 +155,17 @@ impl NodeAuthentication {
             .filter_map(|it| Some((it.port.listener.clone(), it.reloads().rejection?)))
     }
 
+    /// The config keys whose key set has never been fetched, each with its health warning.
+    pub fn missing_key_sets(&self) -> impl Iterator<Item = (String, String)> {
+        self.caches.key_sources.missing().into_iter().map(|key| {
+            let warning = format!(
+                "OAuth logins fail, because it cannot fetch the signing keys; check the identity \
+                 provider and {key}, and restart no other node"
+            );
+            (key, warning)
+        })
+    }
+
     /// How often the peer port has been reloaded; `None` if it is not secured.
     pub fn peer_reloads(&self) -> Option<u64> {
         self.peer_endpoint().map(|endpoint| endpoint.reloads().accepted)

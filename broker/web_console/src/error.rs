@@ -50,7 +50,9 @@ impl ApiError {
         match self {
             ApiError::Invalid(_) => StatusCode::BAD_REQUEST,
             ApiError::Login(LoginError::NotReady)
-            | ApiError::SignOn(SignOnError::Unavailable { .. })
+            | ApiError::SignOn(
+                SignOnError::Unavailable { .. } | SignOnError::UserInfoRejected(_),
+            )
             | ApiError::Unavailable(_) => StatusCode::SERVICE_UNAVAILABLE,
             ApiError::Login(_) | ApiError::SignOn(_) => StatusCode::UNAUTHORIZED,
             ApiError::Denied(_)

@@ -114,6 +114,7 @@ pub(super) async fn refresh(shard: &Shard) {
     blocking(move || node.authentication().refresh(&values, now_ms)).await;
     let (authentication, warnings) = (shard.node.authentication(), &shard.node.warnings);
     warnings.replace("reload-rejected", authentication.rejected_reloads());
+    warnings.replace("oauth-keys-missing", authentication.missing_key_sets());
     let expiring = authentication.expiries().into_iter().filter_map(|it| {
         Some((format!("{} {} store", it.listener, it.store), it.warning(now_ms / 1000)?))
     });

@@ -134,6 +134,8 @@ impl Issuer {
             "GET /realm/me" if header("Authorization: Bearer ") == Some("opaque") => {
                 (200, state.behaviour.user_info.to_string())
             }
+            "GET /realm/me" => (401, String::new()),
+            "GET /realm/overloaded" => (503, String::new()),
             "POST /realm/token" => {
                 assert_eq!(header("Content-Type: "), Some("application/x-www-form-urlencoded"));
                 let form = fields(str::from_utf8(&body).unwrap());

@@ -34,8 +34,13 @@ impl Pending {
 impl Setup {
     /// A node with a confidential client, unless `more` says otherwise.
     fn start(more: &[&str]) -> Setup {
+        Setup::start_with(Behaviour::default(), more)
+    }
+
+    fn start_with(behaviour: Behaviour, more: &[&str]) -> Setup {
         let site = Site::new();
         let issuer = Issuer::start(&site);
+        issuer.behave(behaviour);
         let (url, audit, trusted) = (&issuer.url, site.path("audit.log"), site.path("ca.pem"));
         let jaas = "listener.name.sasl_plaintext";
         let settings = format!(
@@ -241,6 +246,28 @@ fn user_info_completes_only_a_valid_token_of_the_same_subject() {
     setup.assert_fails(&log_in(json!({}), Value::Null, Value::Null), 503, "UserInfo response");
     let complete = json!({ "email": "b@example.com", "groups": null });
     assert_eq!(log_in(json!({}), Value::Null, complete).json["principal"], "User:b@example.com");
+}
+
+#[test]
+fn an_outage_of_user_info_does_not_log_a_user_in_without_roles() {
+    let setup = Setup::start(&[KAFKA]);
+    setup.issuer.behave(Behaviour {
+        discovery: json!({ "userinfo_endpoint": format!("{}/overloaded", setup.issuer.url) }),
+        access_claims: json!({ "groups": null }),
+        ..Behaviour::default()
+    });
+    setup.assert_fails(&setup.begin().finish(), 503, "UserInfo response");
+}
+
+#[test]
+fn health_warns_while_a_node_has_no_signing_keys() {
+    let setup = Setup::start_with(Behaviour { is_down: true, ..Behaviour::default() }, &[KAFKA]);
+    let password = json!({ "user": "ada", "password": "secret" });
+    let ada = setup.holding(&setup.anonymous.send("POST /api/session", password), "session");
+    let warns = || ada.get("overview")["warnings"].to_string().contains("oauth-keys-missing");
+    eventually("the warning", || warns().then_some(()));
+    setup.issuer.behave(Behaviour::default());
+    eventually("the end of the warning", || (!warns()).then_some(()));
 }
 
 #[test]

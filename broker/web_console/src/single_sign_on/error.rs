@@ -14,6 +14,8 @@ pub enum SignOnError {
     Unavailable { step: &'static str, cause: String },
     #[error("the identity provider's {step} is invalid: {problem}")]
     InvalidResponse { step: &'static str, problem: String },
+    #[error("the identity provider rejected the access token (UserInfo response: HTTP status {0})")]
+    UserInfoRejected(u16),
     #[error("this login has expired, or began in another browser or on another node; log in again")]
     State,
     #[error("the login response is not from sasl.oauthbearer.expected.issuer")]

@@ -227,7 +227,11 @@ impl SingleSignOn {
         };
         // UserInfo may reject an access token for the cluster, as Entra ID's does, or know its user
         // under another subject, as Okta's does. The token then counts as it does for a client.
-        let access = verify(&tokens.access_token, user_info(&tokens.access_token).unwrap_or(None));
+        let access = match user_info(&tokens.access_token) {
+            // An outage must not take away a role that is denied something.
+            Err(outage @ SignOnError::Unavailable { .. }) => return Err(outage.clone()),
+            user_info => verify(&tokens.access_token, user_info.unwrap_or(None)),
+        };
         let caller = access.or_else(|_| verify(&tokens.access_token, None)).or_else(|access| {
             // Unknown groups must not pass as none, because a role may be denied something.
             verify(&tokens.id_token, user_info(&tokens.id_token).map_err(Clone::clone)?)

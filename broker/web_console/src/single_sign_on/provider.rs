@@ -79,8 +79,10 @@ impl Metadata {
         let token = token.ok_or_else(|| invalid(TOKENS, "it has no valid access token"))?;
         let response = issuer.request(url, Some(&format!("Bearer {token}")), None);
         let response = response.map_err(|error| unavailable(USER_INFO, error))?;
-        if response.status != 200 {
-            return Err(unavailable(USER_INFO, format!("HTTP status {}", response.status)));
+        match response.status {
+            200 => {}
+            status @ (400 | 401 | 403) => return Err(SignOnError::UserInfoRejected(status)),
+            status => return Err(unavailable(USER_INFO, format!("HTTP status {status}"))),
         }
         let problem = "it is not JSON with a subject; turn off its signing for this client";
         UserInfo::parse(&response.body).map(Some).ok_or_else(|| invalid(USER_INFO, problem))
