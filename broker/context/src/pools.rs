@@ -10,6 +10,8 @@ use crate::{MemoryBudget, Problems};
 
 const MIB: usize = 1 << 20;
 const WARNING_PERCENT: usize = 80;
+/// The kind of the warnings about pools. Each has its own holder and remedy.
+pub const WARNING_KIND: &str = "pool-nearly-full";
 /// The memory of a partition in a fetch session, with its subscription.
 pub const SESSION_PARTITION_BYTES: usize = 256;
 /// Maximum partitions in the fetch sessions of a shard; a small memory budget lowers it.
@@ -114,6 +116,6 @@ impl PoolUsage<'_> {
                 holder.unwrap_or_default()
             )
         });
-        warnings.set("pool-nearly-full", self.name, message);
+        warnings.set(WARNING_KIND, self.name, message);
     }
 }

@@ -75,6 +75,18 @@ impl Problems {
         self.lock().iter().filter_map(problem).collect()
     }
 
+    /// Like [`Problems::list`], but each subject of `kind` is a problem with its own message.
+    pub fn list_with_each_of(&self, kind: &str) -> Vec<Problem> {
+        let mut all = self.list();
+        all.retain(|it| it.kind != kind);
+        all.extend(self.lock().get(kind).into_iter().flatten().map(|(subject, message)| Problem {
+            kind: kind.to_owned(),
+            message: message.clone(),
+            affected: vec![subject.clone()],
+        }));
+        all
+    }
+
     fn lock(&self) -> MutexGuard<'_, Reported> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }

@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use std::time::Duration;
 
-use context::{Images, Problem, ShardContext};
+use context::{Images, Problem, ShardContext, pools};
 use controller::QuorumSize;
 use futures_util::future::join_all;
 use metadata::{FormatVersion, Image, METADATA_SHARD, NodeId, Redundancy, staleness};
@@ -99,7 +99,8 @@ impl Health {
             prober: prober.clone(),
         });
         peers.register(&part, async |_: NodeHealth, it: Rc<Self>| {
-            Extended(it.report(), Some(it.shard.node.warnings.list()))
+            let warnings = it.shard.node.warnings.list_with_each_of(pools::WARNING_KIND);
+            Extended(it.report(), Some(warnings))
         });
         peers.register(&part, async |RelayHealth(node), it: Rc<Self>| it.ask(node, node).await);
         part

@@ -29,6 +29,7 @@ fn health_names_the_largest_holder_from_80_percent_until_there_is_room_again() {
     let mut wires: Vec<_> = (0..40).map(|_| Wire::open(GUEST, &node.address)).collect();
     wires.iter_mut().for_each(|it| drop(it.call(12, &metadata("t"))));
     wait_for_warning(&node, r#"holder is address "127.0.0.2""#);
+    assert!(health(&node).contains(r#"holder is topic "t""#), "one pool hides another");
     for mut wire in wires.into_iter().take(8) {
         wire.client_id = "app\n7";
         wire.call(BY_NAME_MAX, &fetch("t", 0..1).with_session_epoch(0).with_max_wait_ms(0));
