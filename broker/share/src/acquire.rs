@@ -58,6 +58,8 @@ pub(crate) struct Seen {
     /// `None` if new records would not help.
     pub high_watermark: Option<Offset>,
     pub last_wake: u64,
+    /// The next records have yet to arrive from the object store.
+    pub is_loading: bool,
 }
 
 /// A fetch on its way from shard to shard.
@@ -150,8 +152,12 @@ async fn acquire(
             machine.fetch_offset()
         });
         let offset = offset.flatten().filter(|_| !hosted.is_validating());
-        let seen_high_watermark = offset.map(|_| Offset(high_watermark));
-        let seen = Seen { id, high_watermark: seen_high_watermark, last_wake: hosted.last_wake() };
+        let seen = Seen {
+            id,
+            high_watermark: offset.map(|_| Offset(high_watermark)),
+            last_wake: hosted.last_wake(),
+            is_loading: false,
+        };
         let Some(offset) = offset.filter(|offset| *offset < high_watermark) else {
             return Ok(Attempt::Nothing(seen));
         };
@@ -165,7 +171,7 @@ async fn acquire(
             read => read?,
         };
         if read.bytes == 0 || (progress.has_records && read.bytes > limits.bytes_max) {
-            return Ok(Attempt::Nothing(seen));
+            return Ok(Attempt::Nothing(Seen { is_loading: read.is_loading, ..seen }));
         }
         let acquired = take(hosted, member, offset, &read, limits.records);
         if !acquired.ranges.is_empty() {

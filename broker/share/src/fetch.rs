@@ -5,6 +5,7 @@
 //! whole request, and records that were acquired cannot be dropped from the response.
 
 use std::rc::Rc;
+use std::time::Duration;
 
 use context::Sharded;
 use futures_util::future::{Either, select, select_all};
@@ -16,6 +17,10 @@ use runtime::time::{Instant, timeout};
 use crate::acquire::{Progress, Seen, acquire_parts};
 use crate::hosted::Hosted;
 use crate::{Acquired, FetchLimits, FetchPart, Member, ShareGroupError, ShareShard};
+
+/// Nothing wakes a fetch of remote records when the cache has room again, when a failed load may be
+/// repeated, or if the load ends before the watch begins.
+const LOAD_POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 impl ShareShard {
     /// Acquires records, and waits until `deadline` while there are none. Returns the partitions
@@ -56,10 +61,13 @@ impl ShareShard {
             if !progress.results.is_empty() || progress.seen.is_empty() || wait.is_zero() {
                 return progress.results;
             }
+            let polls = wait > LOAD_POLL_INTERVAL && progress.seen.iter().any(|it| it.is_loading);
+            let wait = if polls { LOAD_POLL_INTERVAL } else { wait };
             let changed =
                 std::pin::pin!(timeout(wait, wait_for_change(self, member, progress.seen)));
-            if !matches!(select(changed, gone.as_mut()).await, Either::Left((Ok(()), _))) {
-                return Vec::new();
+            match select(changed, gone.as_mut()).await {
+                Either::Left((changed, _)) if changed.is_ok() || polls => {}
+                _ => return Vec::new(),
             }
         }
     }

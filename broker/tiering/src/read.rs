@@ -84,6 +84,7 @@ impl ColdReader for RemoteReader {
             // Uploaded records that are still local are not loaded ahead.
             ahead_end: state.log_start_offset(),
             aborted: limits.read_committed.then(Vec::new),
+            need: Need::Awaited,
         };
         let min_one_batch = budget.is_empty();
         let mut request = ReadRequest { offset, bytes_max, min_one_batch, offset_end };
@@ -99,6 +100,7 @@ impl ColdReader for RemoteReader {
             let Some(offset) = last.map(|batch| batch.header.next_offset()) else { break };
             read.bytes += records.iter().map(Bytes::len).sum::<usize>();
             read.records.extend(records);
+            cold.need = Need::Ahead;
             let bytes_max = bytes_max.saturating_sub(read.bytes);
             request = ReadRequest { offset, bytes_max, min_one_batch: false, offset_end };
         }
@@ -137,6 +139,9 @@ struct ColdRead<'a> {
     ahead_end: i64,
     /// With `read_committed`, the aborted transactions that overlap what was read.
     aborted: Option<Vec<Aborted>>,
+    /// A read that has records waits for no more. Its reader may continue elsewhere, as a share
+    /// group does to deliver records again, and an awaited block would keep it out of a full cache.
+    need: Need,
 }
 
 impl ColdRead<'_> {
@@ -153,7 +158,7 @@ impl ColdRead<'_> {
     fn read_block(&mut self, request: ReadRequest) -> Result<ReadBatches, Miss> {
         let (loader, id) = (self.loader, self.id);
         let segment = self.remote.find(request.offset).ok_or(Miss::Missing)?;
-        let index = loader.index(id, segment, Need::Awaited)?;
+        let index = loader.index(id, segment, self.need)?;
         let read = self.read_indexed(&index, request);
         if matches!(read, Err(Miss::Corrupt | Miss::Missing)) {
             loader.doubt(id, &index);
@@ -168,7 +173,7 @@ impl ColdRead<'_> {
     ) -> Result<ReadBatches, Miss> {
         let (loader, id, nth) = (self.loader, self.id, index.block_of(request.offset));
         let (found, end) =
-            (loader.block(id, index, nth, Need::Awaited, 1), index.blocks[nth].end_offset);
+            (loader.block(id, index, nth, self.need, 1), index.blocks[nth].end_offset);
         loader.read_ahead(id, self.remote, end..self.ahead_end, found.depth);
         let block = found.value?;
         if let Some(aborted) = &mut self.aborted {

@@ -148,7 +148,7 @@ pub async fn watch_bucket(cluster: Rc<Cluster>) {
     }
 }
 
-/// The `retention` feature checks the limits itcluster.
+/// The `retention` feature checks the limits itself.
 fn is_released(cluster: &Cluster, batch: &Watched) -> bool {
     let deleted = cluster.deletions.borrow().get(&batch.at).map_or(0, |it| it.requested);
     batch.next_offset() <= deleted || TopicKind::of(&batch.at.0) == TopicKind::Retained

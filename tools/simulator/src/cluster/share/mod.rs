@@ -8,4 +8,6 @@ mod consumer;
 mod dead_letters;
 mod group;
 
+#[cfg(test)]
+pub use group::GROUP;
 pub use group::{TOPIC_RESOURCE, configure, prepare, run};
