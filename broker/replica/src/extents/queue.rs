@@ -165,7 +165,7 @@ impl ExtentQueues {
             && committed.ticket.is_some()
             && self.images.borrow().voters(committed.raft_group).len() > 2
         {
-            self.state.detour.note_commit(wal, committed.position);
+            self.state.detour.note_commit(wal, committed);
         }
     }
 

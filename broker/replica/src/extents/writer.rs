@@ -10,9 +10,9 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::future::join;
 use local_store::log::SegmentPosition;
-use raft_group::{Durability, EntryKind, ProposeError, StoredPayload};
+use raft_group::{Durability, EntryKind, ProposeError, StoredPayload, WindowTicket};
 use runtime::fs::AlignedBuf;
-use runtime::time::timeout;
+use runtime::time::{Instant, timeout};
 
 use crate::extents::buffer::ExtentBuffer;
 use crate::extents::queue::ExtentQueues;
@@ -200,18 +200,30 @@ impl Writer<'_> {
                 batch.stamp(&mut buffer[start..]);
             }
         };
-        let refer =
-            |start, buffer: &ExtentBuffer| !is_abandoned.get() && self.refer(front, start, buffer);
+        let began = Instant::now();
+        let refer = |start, buffer: &ExtentBuffer| {
+            !is_abandoned.get() && self.refer(front, start, buffer, began.elapsed())
+        };
         self.queues.write(self.partition, front.bytes, fill, refer).await
     }
 
     /// Proposes a durable extent. Returns whether it did.
-    fn refer(&self, front: QueueFront, start: SegmentPosition, buffer: &ExtentBuffer) -> bool {
+    fn refer(
+        &self,
+        front: QueueFront,
+        start: SegmentPosition,
+        buffer: &ExtentBuffer,
+        write_time: Duration,
+    ) -> bool {
         if !self.is_current() || self.partition.is_offline() {
             return false;
         }
         let proposed = match self.has_peers() {
-            true => self.propose_run(start, buffer),
+            true => self.propose_run(start, buffer).map(|ticket| {
+                if self.queues.state.queued_bytes.get() == front.bytes {
+                    self.queues.state.detour.note_lone_run(ticket, write_time);
+                }
+            }),
             false => self.propose_reference(start, buffer.batches()),
         };
         if proposed.is_err() {
@@ -226,13 +238,17 @@ impl Writer<'_> {
         true
     }
 
-    fn propose_run(&self, at: SegmentPosition, buffer: &ExtentBuffer) -> Result<(), ProposeError> {
+    fn propose_run(
+        &self,
+        at: SegmentPosition,
+        buffer: &ExtentBuffer,
+    ) -> Result<WindowTicket, ProposeError> {
         let (id, group) = (self.partition.id, self.partition.state.borrow().group());
         let reference = RunRef::to(&self.partition.log, id, at, &buffer.batches());
         let stored = StoredPayload { payload: buffer.payload.clone(), reference };
         let ticket = self.queues.raft.propose_stored(group, stored, buffer.checksum())?;
         self.queues.state.terms.written(group, id, ticket.term);
-        Ok(())
+        Ok(ticket)
     }
 
     fn propose_reference(

@@ -45,7 +45,7 @@ pub struct Wal {
     writing: Cell<bool>,
     expects_small_commits: Cell<bool>,
     may_block: Cell<bool>,
-    last_write_time: Cell<Duration>,
+    longest_write: Cell<Duration>,
     pub(super) supply: FileSupply,
     pub(super) staging: Staging,
     write_observer: OnceCell<Box<dyn Fn(Duration)>>,
@@ -93,7 +93,7 @@ impl Wal {
             writing: Cell::new(false),
             expects_small_commits: Cell::new(false),
             may_block: Cell::new(true),
-            last_write_time: Cell::default(),
+            longest_write: Cell::default(),
             supply: FileSupply::default(),
             write_observer: OnceCell::new(),
             staging,
@@ -256,9 +256,10 @@ impl Wal {
             ShardLoad::Idle => handle.write_durable_alone(chunk.offset, chunk.frames).await,
             ShardLoad::Busy => handle.write_durable(chunk.offset, chunk.frames).await,
         };
-        self.last_write_time.set(began.elapsed());
+        let took = began.elapsed();
+        self.longest_write.update(|longest| longest.max(took));
         if let Some(observer) = self.write_observer.get() {
-            observer(self.last_write_time());
+            observer(took);
         }
         if let Err(error) = written
             && !Mutant::WalErrorIgnored.is_on()
@@ -307,9 +308,9 @@ impl Wal {
         self.write_observer.get_or_init(|| Box::new(observer));
     }
 
-    /// How long the last durable write took.
-    pub fn last_write_time(&self) -> Duration {
-        self.last_write_time.get()
+    /// The time of the longest durable write since the previous call.
+    pub fn take_longest_write(&self) -> Duration {
+        self.longest_write.take()
     }
 
     /// Counters since the stream was started.
