@@ -25,7 +25,21 @@ use crate::frame_kind::FrameKind;
 use crate::group::{Group, Unwritten, seal_rewrite};
 use crate::group_log::{LogEntry, checksum_of, kind_of};
 use crate::group_state::{HardState, Membership};
-use crate::{EntryKind, FrameLog, RaftIndex, ReplicaId, Term};
+use crate::{EntryKind, FrameLog, RaftIndex, RaftShard, ReplicaId, Term};
+
+impl<W: FrameLog> RaftShard<W> {
+    /// Writes a frame without effect, unless one is pending, so that the WAL shows the disk's latency.
+    pub fn probe_disk(&self) {
+        let mut state = self.state.borrow_mut();
+        let first = state.groups.keys().next().filter(|_| state.out.queued_frames == 0);
+        if let Some(&raft_group) = first {
+            // A failure of the WAL ends the commit loop.
+            let _ = self.step_group(&mut state, raft_group, |group, out, _, wal| {
+                group.repeat_hard_state(wal, out)
+            });
+        }
+    }
+}
 
 impl Group {
     /// Brings everything outside of `raft` up to date with it. `sealed` is the frame of the one
@@ -113,6 +127,18 @@ impl Group {
     fn needs_hard_state(&self, now: &HardState) -> bool {
         (now.term, now.vote) != (self.framed.term, self.framed.vote)
             || self.wanted_commit > self.framed.commit.0
+    }
+
+    /// Seals the last hard state again, which changes nothing.
+    fn repeat_hard_state<W: FrameLog>(
+        &mut self,
+        wal: &W,
+        out: &mut Outbox,
+    ) -> Result<(), WalError> {
+        let tag = FrameKind::HardState.tag(self.id, self.framed.term, self.framed.commit);
+        let frame = seal_rewrite(wal, tag, &self.framed.encode(), None)?;
+        self.push_unwritten(Unwritten::at(frame.position, frame.frame.len()), out);
+        Ok(())
     }
 
     fn has_unstable(&self) -> bool {

@@ -28,7 +28,7 @@ const FILES_BEHIND_MAX: u64 = 2;
 pub(crate) struct ShardState {
     pub options: RaftOptions,
     logger: Logger,
-    groups: BTreeMap<RaftGroupId, Group>,
+    pub groups: BTreeMap<RaftGroupId, Group>,
     /// Groups whose window is open.
     opened: Vec<RaftGroupId>,
     pub out: Outbox,

@@ -18,9 +18,19 @@ const BYTES_PER_SECOND: u64 = 8_000_000;
 
 /// Creates a topic whose partitions node 0 leads.
 async fn create(trio: &Trio, name: &str, partitions: i32, class: &str) {
+    create_on(trio, name, partitions, class, &[0, 1, 2]).await;
+}
+
+pub(super) async fn create_on(
+    trio: &Trio,
+    name: &str,
+    partitions: i32,
+    class: &str,
+    nodes: &[i32],
+) {
     let on_all = |index| {
         let replicas = CreatableReplicaAssignment::default().with_partition_index(index);
-        replicas.with_broker_ids([0, 1, 2].map(BrokerId).to_vec())
+        replicas.with_broker_ids(nodes.iter().copied().map(BrokerId).collect())
     };
     let config = CreatableTopicConfig::default().with_name(text("millrace.class"));
     let topic = CreatableTopic::default()

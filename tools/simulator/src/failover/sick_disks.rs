@@ -110,6 +110,35 @@ fn large_batches_bypass_a_slow_leader_until_its_disk_is_fast_again() {
 }
 
 #[test]
+fn large_batches_bypass_a_leader_with_fast_syncs_and_little_bandwidth() {
+    const PAUSE: Duration = Duration::from_millis(400);
+    on_cluster(1, "", async |trio| {
+        let (leader, mut connection) = trio.connect_to_leader().await;
+        longest(&mut connection, LARGE, 5, PAUSE).await;
+        trio.set_disk(leader, |disk| disk.bytes_per_second = Some(5_000_000));
+        longest(&mut connection, LARGE, 3, PAUSE).await;
+        let slow = longest(&mut connection, LARGE, 20, PAUSE).await;
+        assert!(slow < SLOW_SYNC / 2, "{slow:?}");
+    });
+}
+
+#[test]
+fn a_disk_that_hangs_beside_an_idle_wal_is_noticed_unless_the_idle_peers_hang_too() {
+    for hung_nodes in [1, 3] {
+        on_cluster(1, "", async move |trio| {
+            super::busy::create_on(&trio, "sole", 1, "standard", &[0]).await;
+            let mut connection = Connection::open(trio.address(0)).await.unwrap();
+            let at = ("sole".to_owned(), 0);
+            assert_eq!(send_once(&mut connection, &at, of_size(LARGE)).await.unwrap().0, 0);
+            sleep(STEP_TIMEOUT).await;
+            (0..hung_nodes).for_each(|index| trio.set_disk(index, |disk| disk.hung = Some("*")));
+            let _ = timeout(RESUME_MAX, send_once(&mut connection, &at, of_size(LARGE))).await;
+            assert_eq!(trio.is_stalled(0), hung_nodes == 1);
+        });
+    }
+}
+
+#[test]
 fn equally_slow_disks_keep_writing_extents() {
     on_cluster(1, "", async |trio| {
         let (leader, mut connection) = trio.connect_to_leader().await;

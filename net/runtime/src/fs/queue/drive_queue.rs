@@ -55,6 +55,8 @@ pub struct DriveStats {
     pub budget_bytes: u64,
     /// The latency of a small commit on the idle drive; `None` before the first.
     pub commit_floor: Option<Duration>,
+    /// Whether a piece of queued work is in flight.
+    pub is_busy: bool,
     /// When the drive last completed a piece of queued work.
     pub last_piece_end: Option<Instant>,
     /// The WAL's writes, which never wait.
@@ -71,6 +73,7 @@ pub fn drive_stats() -> Vec<DriveStats> {
             device,
             budget_bytes: state.budget.bytes(),
             commit_floor: state.budget.floor(),
+            is_busy: !state.scheduler.is_idle(),
             last_piece_end: state.last_piece_end,
             commits: state.commits,
             classes: IoClass::ALL.map(|class| state.scheduler.stats(class)),
