@@ -76,7 +76,7 @@ impl Bench {
         let records = Bytes::copy_from_slice(batch.finish().unwrap());
         let id = PartitionId { topic: TOPIC, index };
         let part = AppendPart { slot: 0, partition: id, records, missing: None };
-        let origin = Origin::Client { api_version: 9, all: true };
+        let origin = Origin::Client { api_version: 9, all: true, sender: crate::Sender::NODE };
         let (_, response) = self.shard.appender.append(vec![part], origin, None).await.remove(0);
         let offset = response.unwrap().base_offset.0;
         let partition = self.shard.partitions.get(id).unwrap();
@@ -91,7 +91,7 @@ impl Bench {
         let records = Bytes::copy_from_slice(batch.finish().unwrap());
         let partition = PartitionId { topic: TOPIC, index: 0 };
         let part = AppendPart { slot: 0, partition, records, missing: None };
-        let origin = Origin::Client { api_version: 9, all: true };
+        let origin = Origin::Client { api_version: 9, all: true, sender: crate::Sender::NODE };
         let (_, response) = self.shard.appender.append(vec![part], origin, None).await.remove(0);
         response.map(|appended| appended.base_offset.0).map_err(|rejected| rejected.error)
     }

@@ -101,6 +101,7 @@ pub use partitions::tail_bytes::TailBytes;
 pub use partitions::traffic::{TopicTraffic, TrafficCounters};
 pub use producers::limiter::ProducerLimiter;
 pub use producers::retries::{RetryTracker, Unplaced};
+pub use producers::senders::Sender;
 pub use read::aborted::{AbortLookup, check_outcomes_known};
 pub use read::budget::ReadBudget;
 pub use read::cold_reader::ColdReader;

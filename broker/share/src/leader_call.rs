@@ -137,7 +137,11 @@ impl Append {
         let records = with_timestamp(&self.1, runtime::time::wall_clock_ms());
         let records = records.unwrap_or_else(|| self.1.into());
         let part = AppendPart { slot: 0, partition: self.0, records, missing: None };
-        let origin = Origin::Client { api_version: PRODUCE_VERSION, all: true };
+        let origin = Origin::Client {
+            api_version: PRODUCE_VERSION,
+            all: true,
+            sender: replica::Sender::NODE,
+        };
         let mut appended = shard.appender.append(vec![part], origin, Some(CALL_TIMEOUT)).await;
         appended.remove(0).1.map(drop).map_err(|rejected| match rejected.error {
             error @ (AppendError::Batch(_)

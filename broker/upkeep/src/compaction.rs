@@ -346,7 +346,8 @@ mod tests {
                 }
                 let records = Bytes::copy_from_slice(batch.finish().unwrap());
                 let part = AppendPart { slot: 0, partition: id, records, missing: None };
-                let origin = Origin::Client { api_version: 9, all: true };
+                let origin =
+                    Origin::Client { api_version: 9, all: true, sender: replica::Sender::NODE };
                 let _ = shard.appender.append(vec![part], origin, None).await;
                 let end = 10 * i64::from(nth + 1);
                 bench.run_until(|| partition.state().high_watermark() == end).await;

@@ -66,7 +66,11 @@ pub async fn handle(ctx: RequestContext, body: Bytes, mut permit: MemoryPermit) 
     permit.grow(outcomes.len() * PARTITION_BYTES);
     let wait = request.acks != 0;
     let timeout = wait.then(|| Duration::from_millis(request.timeout_ms.max(0) as u64));
-    let origin = Origin::Client { api_version: ctx.version(), all: request.acks == -1 };
+    let origin = Origin::Client {
+        api_version: ctx.version(),
+        all: request.acks == -1,
+        sender: ctx.sender(),
+    };
     let results = match transaction {
         // Boxed to keep the future of every produce small.
         Ok(Some((id, producer))) => {

@@ -34,6 +34,11 @@ impl RequestContext {
         self.connection.activity.borrow().requester.clone()
     }
 
+    /// The requester, in the form that travels with its batches.
+    pub fn sender(&self) -> replica::Sender {
+        replica::Sender::of(self.identity.principal.quota_user(), self.header.client_id())
+    }
+
     /// Records the sender of the request in its connection.
     pub fn record_requester(&self) {
         let (user, client_id) = (self.identity.principal.quota_user(), self.header.client_id());

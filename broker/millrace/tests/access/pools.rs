@@ -4,7 +4,7 @@ use super::commands::millrace;
 use super::guarded::{GUEST, Wire};
 use super::rules::metadata;
 use crate::node::records::create;
-use crate::node::requests::{BY_NAME_MAX, fetch};
+use crate::node::requests::{BY_NAME_MAX, batch, fetch, produce, produce_request};
 use crate::node::{Node, eventually};
 
 fn health(node: &Node) -> String {
@@ -13,6 +13,19 @@ fn health(node: &Node) -> String {
 
 pub fn wait_for_warning(node: &Node, text: &str) {
     eventually(text, || health(node).contains(text).then_some(()));
+}
+
+#[test]
+fn a_client_that_fills_the_producer_states_leaves_room_for_another_on_its_topic() {
+    let data = tempfile::tempdir().unwrap();
+    let node = Node::start(data.path(), 1, &["millrace.producer.ids.max=40"]);
+    create(&node, "t", 1, &[("retention.ms", "-1")]);
+    let mut large = node.connect();
+    let admitted = (0..50).filter(|id| produce(&mut large, "t", [0], &batch(10, Some(*id))) == [0]);
+    assert_eq!(admitted.count(), 40);
+    let request = produce_request("t", [0], &batch(10, Some(200)));
+    let response = Wire::open(GUEST, &node.address).call(BY_NAME_MAX, &request);
+    assert_eq!(response.responses[0].partition_responses[0].error_code, 0);
 }
 
 #[test]

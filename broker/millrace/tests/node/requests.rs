@@ -34,6 +34,17 @@ pub fn produce(
     partitions: impl IntoIterator<Item = i32>,
     records: &[u8],
 ) -> Vec<i16> {
+    let request = produce_request(topic, partitions, records);
+    let response = connection.call_up_to(&request, BY_NAME_MAX).expect("a response");
+    let responses = response.responses.iter().flat_map(|topic| &topic.partition_responses);
+    responses.map(|response| response.error_code).collect()
+}
+
+pub fn produce_request(
+    topic: &str,
+    partitions: impl IntoIterator<Item = i32>,
+    records: &[u8],
+) -> ProduceRequest {
     let data = |index| {
         let records = bytes::Bytes::copy_from_slice(records);
         PartitionProduceData::default().with_index(index).with_records(Some(records))
@@ -41,13 +52,7 @@ pub fn produce(
     let topic = TopicProduceData::default()
         .with_name(name(topic))
         .with_partition_data(partitions.into_iter().map(data).collect());
-    let request = ProduceRequest::default()
-        .with_acks(-1)
-        .with_timeout_ms(30_000)
-        .with_topic_data(vec![topic]);
-    let response = connection.call_up_to(&request, BY_NAME_MAX).expect("a response");
-    let responses = response.responses.iter().flat_map(|topic| &topic.partition_responses);
-    responses.map(|response| response.error_code).collect()
+    ProduceRequest::default().with_acks(-1).with_timeout_ms(30_000).with_topic_data(vec![topic])
 }
 
 pub fn batch(value_bytes: usize, producer: Option<i64>) -> Vec<u8> {

@@ -51,7 +51,7 @@ async fn append(bench: &Bench, time_limit: Duration) -> AppendError {
     batch.push(1, None, Some(b"v"), &[]).unwrap();
     let records = Bytes::copy_from_slice(batch.finish().unwrap());
     let part = AppendPart { slot: 0, partition: ID, records, missing: None };
-    let origin = Origin::Client { api_version: 9, all: true };
+    let origin = Origin::Client { api_version: 9, all: true, sender: replica::Sender::NODE };
     let mut responses = bench.shard.appender.append(vec![part], origin, Some(time_limit)).await;
     responses.remove(0).1.unwrap_err().error
 }
@@ -145,7 +145,7 @@ async fn rebuild_from_within_a_batch(bench: Bench, has_restarted_segments: bool)
     (0..3).for_each(|_| batch.push(10, None, Some(b"v"), &[]).unwrap());
     let records = Bytes::copy_from_slice(batch.finish().unwrap());
     let part = AppendPart { slot: 0, partition: ID, records, missing: None };
-    let origin = Origin::Client { api_version: 9, all: true };
+    let origin = Origin::Client { api_version: 9, all: true, sender: replica::Sender::NODE };
     bench.shard.appender.append(vec![part], origin, None).await.remove(0).1.unwrap();
     bench.write(0, 11).await;
     bench.shard.flusher.flush().await.unwrap();

@@ -29,6 +29,8 @@ pub enum Origin {
         api_version: i16,
         /// The client waits for all in-sync replicas (`acks=all`).
         all: bool,
+        /// Decides whether a new producer may use the reserve of a full shard.
+        sender: crate::Sender,
     },
     /// A coordinator of this node; the batch is trusted.
     Coordinator,

@@ -350,8 +350,8 @@ impl Appender {
         if bytes as u64 > config.segment_bytes {
             return Err(AppendError::TooLarge { bytes });
         }
-        if origin != Origin::Coordinator {
-            self.producers.admit_producer(&partition, &validated.header)?;
+        if let Origin::Client { sender, .. } = origin {
+            self.producers.admit_producer(&partition, &validated.header, sender)?;
         }
         self.place(&partition, &config, part, &validated, replica_acks, request)
     }
@@ -404,6 +404,11 @@ impl Appender {
         let outcome = state.propose(batch, (request.source_of)(part), request.producer_clock_ms)?;
         self.retries.record_appended(partition.id, batch);
         self.producers.count_added(known, state.producers().counts());
+        if let Origin::Client { sender, .. } = request.origin
+            && state.producers().counts().states > known.states
+        {
+            self.producers.count_sender(sender);
+        }
         match (outcome, &mut window) {
             (AppendOutcome::Appended { base_offset, .. }, Some(window)) => {
                 let header =

@@ -131,8 +131,10 @@ mod tests {
 
     /// Sends each part in a request of its own, without waiting for the earlier ones.
     async fn pipeline(bench: &Bench, parts: Vec<AppendPart>) -> Vec<Result<i64, String>> {
-        let (origin, limit) =
-            (Origin::Client { api_version: 9, all: true }, Duration::from_secs(60));
+        let (origin, limit) = (
+            Origin::Client { api_version: 9, all: true, sender: crate::Sender::NODE },
+            Duration::from_secs(60),
+        );
         let append = |part| bench.shard.appender.append(vec![part], origin, Some(limit));
         let responses = bench.run_with(join_all(parts.into_iter().map(append))).await.concat();
         let offset = |(_, response): crate::AppendResponse| {

@@ -29,7 +29,10 @@ fn part(slot: u32, index: i32, bytes: usize) -> AppendPart {
 impl Bench {
     /// Starts a request that waits for its commit.
     async fn produce(&self, parts: Vec<AppendPart>) -> Responses {
-        let (shard, origin) = (self.shard.clone(), Origin::Client { api_version: 9, all: true });
+        let (shard, origin) = (
+            self.shard.clone(),
+            Origin::Client { api_version: 9, all: true, sender: crate::Sender::NODE },
+        );
         let time_limit = Some(Duration::from_secs(60));
         let mut responses: Responses =
             Box::pin(async move { shard.appender.append(parts, origin, time_limit).await });
@@ -46,7 +49,10 @@ impl Bench {
     /// Starts appending a batch of this size to each of these partitions.
     async fn append(&self, indexes: &[i32], bytes: usize) -> (Responses, Option<Vec<i64>>) {
         let parts = (0..).zip(indexes).map(|(slot, index)| part(slot, *index, bytes)).collect();
-        let (shard, origin) = (self.shard.clone(), Origin::Client { api_version: 9, all: true });
+        let (shard, origin) = (
+            self.shard.clone(),
+            Origin::Client { api_version: 9, all: true, sender: crate::Sender::NODE },
+        );
         let mut responses: Responses =
             Box::pin(async move { shard.appender.append(parts, origin, None).await });
         let done = offsets_now(&mut responses).await;
@@ -264,8 +270,10 @@ fn an_append_that_finds_no_room_times_out_and_small_batches_have_a_reserve() {
             batch.push(1, None, Some(&vec![b'v'; bytes]), &[]).unwrap();
             let records = Bytes::copy_from_slice(batch.finish().unwrap());
             let part = AppendPart { slot: 0, partition: id, records, missing: None };
-            let (origin, limit) =
-                (Origin::Client { api_version: 9, all: true }, Duration::from_millis(1));
+            let (origin, limit) = (
+                Origin::Client { api_version: 9, all: true, sender: crate::Sender::NODE },
+                Duration::from_millis(1),
+            );
             let mut responses = bench.shard.appender.append(vec![part], origin, Some(limit)).await;
             // This shard commits nothing by itself, so an appended batch times out too.
             assert!(matches!(responses.remove(0).1.unwrap_err().error, AppendError::TimedOut));

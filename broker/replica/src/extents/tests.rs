@@ -39,7 +39,7 @@ async fn produce(bench: &Bench, batches: &[(i32, usize)]) -> Vec<i64> {
         batch.push(1_000, None, Some(&vec![b'v'; bytes]), &[]).unwrap();
         let records = Bytes::copy_from_slice(batch.finish().unwrap());
         let part = AppendPart { slot: 0, partition: ID, records, missing: None };
-        let origin = Origin::Client { api_version: 9, all: true };
+        let origin = Origin::Client { api_version: 9, all: true, sender: crate::Sender::NODE };
         bench.shard.appender.append(vec![part], origin, Some(Duration::from_secs(600)))
     };
     let responses = bench.run_with(join_all(batches.iter().map(append))).await.concat();

@@ -43,7 +43,8 @@ use crate::spill::access::{check_online_replicas, rejects_as_offline};
 /// How long an append waits for room in the Raft log.
 const ROOM_WAIT_MAX: Duration = Duration::from_secs(30);
 /// A mirrored append is checked like a produce with `acks=all`.
-const ORIGIN: Origin = Origin::Client { api_version: i16::MAX, all: true };
+const ORIGIN: Origin =
+    Origin::Client { api_version: i16::MAX, all: true, sender: crate::Sender::NODE };
 
 /// The offsets of a partition on its leader.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -5,8 +5,8 @@
 //! gets. A producer whose state was evicted or has expired may continue at any sequence, as in
 //! Kafka since 2.5.
 //!
-//! A full shard keeps a reserve for the topics that have few states. A state records no user or
-//! client id, and followers would know neither.
+//! A full shard keeps a reserve for the topics that have few states, and for the users and clients
+//! that have added few (`senders.rs`).
 //!
 //! States that come from a checkpoint or from another replica carry times of another clock, which
 //! may have been wrong by any amount. None of a partition's states is therefore removed during the
@@ -28,6 +28,7 @@ use runtime::time::{Instant, wall_clock_ms};
 use crate::acks::append_error::AppendError;
 use crate::partitions::partition::Partition;
 use crate::partitions::table::Partitions;
+use crate::producers::senders::{RecentSenders, Sender};
 
 /// Shortest time between two log lines of one kind.
 const LOG_INTERVAL: Duration = Duration::from_secs(10);
@@ -47,6 +48,7 @@ pub struct ProducerLimiter {
     budget: RefCell<ProducerBudget>,
     /// The states of each topic. Counted when a full shard first needs them after an audit.
     by_topic: RefCell<Option<BTreeMap<TopicId, usize>>>,
+    senders: RefCell<RecentSenders>,
     reports: LogRateLimiter,
     /// The wall clock at the start, and the monotonic clock at the same moment.
     started: (i64, Instant),
@@ -68,6 +70,7 @@ impl ProducerLimiter {
             partitions: partitions.clone(),
             budget: RefCell::new(budget),
             by_topic: RefCell::default(),
+            senders: RefCell::new(RecentSenders::new(limits.producer_ids_max)),
             reports: LogRateLimiter::default(),
             started: (wall_clock_ms(), Instant::now()),
             eviction_log: LogRateLimiter::default(),
@@ -100,6 +103,7 @@ impl ProducerLimiter {
         &self,
         partition: &Partition,
         batch: &BatchHeader,
+        sender: Sender,
     ) -> Result<(), AppendError> {
         let has_room = || self.budget.borrow().has_room();
         if has_room()
@@ -109,9 +113,13 @@ impl ProducerLimiter {
             return Ok(());
         }
         self.audit_producers_if_due();
-        if has_room() || self.take_from_reserve(partition.id.topic) {
+        if has_room()
+            || self.take_from_reserve(partition.id.topic)
+            || self.senders.borrow().has_room(sender, self.budget.borrow().counted_states())
+        {
             return Ok(());
         }
+        self.count_sender(sender);
         self.shard.metrics.producer_state_rejections.add(1);
         if self.rejection_log.is_due(LOG_INTERVAL) {
             tracing::warn!(
@@ -122,6 +130,11 @@ impl ProducerLimiter {
             );
         }
         Err(AppendError::TooManyProducers)
+    }
+
+    /// Records the sender of a new producer's batch.
+    pub(crate) fn count_sender(&self, sender: Sender) {
+        self.senders.borrow_mut().count(sender);
     }
 
     fn take_from_reserve(&self, topic: TopicId) -> bool {

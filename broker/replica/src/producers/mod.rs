@@ -2,3 +2,4 @@
 
 pub(crate) mod limiter;
 pub(crate) mod retries;
+pub(crate) mod senders;

@@ -29,7 +29,7 @@ async fn send(
     batch.push(1_000, None, Some(b"v"), &[]).unwrap();
     let records = Bytes::copy_from_slice(batch.finish().unwrap());
     let parts = vec![AppendPart { slot: 0, partition: ID, records, missing: None }];
-    let origin = Origin::Client { api_version: 11, all: true };
+    let origin = Origin::Client { api_version: 11, all: true, sender: crate::Sender::NODE };
     let producer = TxnProducer { id: producer_id, epoch: 0, bumps_epoch: false };
     let verify = async |_| vec![verification.await];
     let append =
