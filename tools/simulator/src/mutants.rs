@@ -136,7 +136,8 @@ pub const ALL: &[MutantSpec] = &[
         "batches of a partition that is not known are dropped",
     ),
     in_cluster(Mutant::SnapshotWithoutData, "a lagging replica takes the index without the data"),
-    in_cluster(Mutant::CopyForgetsProducers, "a copied partition has no producers"),
+    in_cluster(Mutant::CopyForgetsProducers, "a copy has only the producers of its own batches")
+        .with(&[Feature::Tiered, Feature::Balancing]),
     in_cluster(Mutant::OtherReplicasNotRead, "a corrupt batch is not read from another replica"),
     in_cluster(Mutant::DamageStays, "a corrupt segment is not repaired"),
     in_cluster(Mutant::MissingCountsAsDeleted, "a replica treats lost segments as deleted"),
