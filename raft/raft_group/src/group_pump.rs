@@ -27,12 +27,20 @@ use crate::group_log::{LogEntry, checksum_of, kind_of};
 use crate::group_state::{HardState, Membership};
 use crate::{EntryKind, FrameLog, RaftIndex, RaftShard, ReplicaId, Term};
 
+/// A WAL with this many queued frames gets no further probe.
+const PROBED_FRAMES_MAX: usize = 1024;
+
 impl<W: FrameLog> RaftShard<W> {
-    /// Writes a frame without effect, unless one is pending, so that the WAL shows the disk's latency.
+    /// Writes a frame without effect, so that the WAL shows the disk's latency. It also queues
+    /// behind a write in flight, or an idle WAL would seem twice as fast as a busy one.
     pub fn probe_disk(&self) {
         let mut state = self.state.borrow_mut();
-        let first = state.groups.keys().next().filter(|_| state.out.queued_frames == 0);
-        if let Some(&raft_group) = first {
+        let first = state.groups.iter().find(|(_, it)| {
+            it.origin.is_none() && it.rewriting.is_none() && it.installing.is_none()
+        });
+        if let Some((&raft_group, _)) =
+            first.filter(|_| state.out.queued_frames < PROBED_FRAMES_MAX)
+        {
             // A failure of the WAL ends the commit loop.
             let _ = self.step_group(&mut state, raft_group, |group, out, _, wal| {
                 group.repeat_hard_state(wal, out)

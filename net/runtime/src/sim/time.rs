@@ -52,6 +52,10 @@ fn clock_rate(kernel: &Kernel) -> Option<ClockRate> {
 }
 
 pub fn now_ns() -> u64 {
+    // A failed run drops its tasks outside the world, and a second panic would abort the process.
+    if std::thread::panicking() {
+        return 0;
+    }
     let kernel = Kernel::current();
     let now = kernel.now();
     clock_rate(&kernel).map_or(now, |clock_rate| clock_rate.local(now))

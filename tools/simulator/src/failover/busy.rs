@@ -14,7 +14,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 const BULK_PARTITIONS: i32 = 8;
-const BYTES_PER_SECOND: u64 = 8_000_000;
+const BYTES_PER_SECOND: u64 = 12_000_000;
 
 /// Creates a topic whose partitions node 0 leads.
 async fn create(trio: &Trio, name: &str, partitions: i32, class: &str) {
@@ -46,9 +46,18 @@ pub(super) async fn create_on(
     trio.settle().await;
 }
 
-/// Keeps a large batch in flight for each partition, until the tasks are dropped.
+/// Keeps a large batch in flight for each partition of `bulk`, beside small ones to `latency`,
+/// until the tasks are dropped.
 async fn saturate(trio: &Rc<Trio>) -> Vec<Task<()>> {
     create(trio, "bulk", BULK_PARTITIONS, "standard").await;
+    create(trio, "latency", 1, "latency").await;
+    longest(trio, "latency").await;
+    let shared = trio.clone();
+    let small = spawn(Class::Latency, async move {
+        loop {
+            longest(&shared, "latency").await;
+        }
+    });
     (0..3).for_each(|at| trio.set_disk(at, |disk| disk.bytes_per_second = Some(BYTES_PER_SECOND)));
     let address = trio.address(0);
     let produce = |index| async move {
@@ -59,31 +68,31 @@ async fn saturate(trio: &Rc<Trio>) -> Vec<Task<()>> {
             assert_eq!(sent.unwrap().0, 0);
         }
     };
-    (0..BULK_PARTITIONS).map(|index| spawn(Class::Latency, produce(index))).collect()
+    (0..BULK_PARTITIONS).map(|index| spawn(Class::Latency, produce(index))).chain([small]).collect()
 }
 
-/// The median time until a small batch is acknowledged.
-async fn median(trio: &Trio, topic: &str) -> Duration {
+/// The longest wait of a small batch for its acknowledgement, in the next seconds.
+async fn longest(trio: &Trio, topic: &str) -> Duration {
     let (mut connection, mut times) = (Connection::open(trio.address(0)).await.unwrap(), vec![]);
-    for _ in 0..15 {
+    let end = Instant::now() + Duration::from_secs(3);
+    while Instant::now() < end {
         let began = Instant::now();
         let sent = send_once(&mut connection, &(topic.into(), 0), of_size(256)).await;
         assert_eq!(sent.unwrap().0, 0);
         times.push(began.elapsed());
         sleep(Duration::from_millis(7)).await;
     }
-    times.sort_unstable();
-    times[times.len() / 2]
+    times.into_iter().max().unwrap()
 }
 
 #[test]
 fn a_latency_topic_does_not_wait_for_the_large_batches_of_another() {
     on_cluster(1, "", async |trio| {
-        for class in ["standard", "latency"] {
-            create(&trio, class, 1, class).await;
-        }
+        create(&trio, "standard", 1, "standard").await;
         let _bulk = saturate(&trio).await;
-        let (standard, latency) = (median(&trio, "standard").await, median(&trio, "latency").await);
+        sleep(Duration::from_secs(2)).await;
+        let (standard, latency) =
+            (longest(&trio, "standard").await, longest(&trio, "latency").await);
         assert!(3 * latency < standard, "{latency:?} against {standard:?}");
     });
 }
