@@ -117,12 +117,26 @@ async fn reads_other_batches(partition: &Rc<Partition>, corrupt: i64) -> bool {
     let (Ok(log), summary) = (OnlineLog::of(partition), partition.log_summary()) else {
         return false;
     };
-    for offset in [corrupt - 1, summary.end_offset - 1, summary.start_offset] {
+    let reads = async |offset| {
         let request =
             ReadRequest { offset, bytes_max: 1, min_one_batch: true, offset_end: i64::MAX };
-        if log.read(request).await.is_ok_and(|read| !read.bytes.is_empty()) {
+        log.read(request).await.is_ok_and(|read| !read.bytes.is_empty())
+    };
+    for offset in [corrupt - 1, summary.end_offset - 1, summary.start_offset] {
+        if reads(offset).await {
             return true;
         }
+    }
+    // Both ends of the log may be corrupt.
+    let mut offset = corrupt;
+    while let Ok(next) = log.resume_point(offset).await {
+        if reads(next.read_offset).await {
+            return true;
+        }
+        if !(offset + 1..summary.end_offset).contains(&next.offset) {
+            break;
+        }
+        offset = next.offset;
     }
     false
 }
