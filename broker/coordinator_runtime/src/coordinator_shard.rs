@@ -306,7 +306,7 @@ impl<S: Coordinator> CoordinatorShard<S> {
 #[cfg(test)]
 mod tests {
     use config::NodeConfig;
-    use context::MemoryBudget;
+    use context::pools::Pools;
     use coordinator_core::{RecordError, ReplayedRecord, RequestPolicy};
     use metadata::TopicId;
 
@@ -343,7 +343,7 @@ mod tests {
         const REPLICATION_FACTOR_KEY: &'static str = "";
         fn error(error: RuntimeError) -> RuntimeError { error }
         fn topic_settings(_: &NodeConfig) -> TopicSettings { unreachable!() }
-        fn create(_: &NodeConfig, _: &MemoryBudget) -> Self { unreachable!() }
+        fn create(_: &NodeConfig, _: &Pools) -> Self { unreachable!() }
         async fn perform(&self, _: CallContext, (): ()) {}
         fn publish_metrics(_: &CoordinatorRuntime<Self>) {}
     }
