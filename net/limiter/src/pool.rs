@@ -103,7 +103,7 @@ impl Pool {
     pub fn room(&self, holder: Holder) -> usize {
         let accounts = self.accounts();
         let held = |key: Key| accounts.get(&key).map_or(0, |(it, _)| it.held.load(Relaxed));
-        // Loaded state has no user. It counts for whoever asks for more of the same name.
+        // Loaded state has no user. It counts for any user that requests more of the same name.
         let loaded = match holder.user.is_empty() {
             true => 0,
             false => held((Scope::Name, Arc::default(), holder.name.clone())),
