@@ -50,7 +50,7 @@ pub fn preferred_replica(
 pub fn returns_consumers(image: &Image, topic: &Topic, index: i32) -> bool {
     let leader = || image.serving_leader(&image.placement(topic, index)?);
     image.is_in_maintenance(image.node)
-        && image.format_version() >= FormatVersion::V10
+        && image.format_version() >= FormatVersion::V11
         && leader().is_some_and(|leader| leader != image.node)
 }
 
