@@ -43,8 +43,11 @@ impl FormatVersion {
     pub const V10: FormatVersion = FormatVersion(10);
     /// Adds `millrace.class`, with its Raft groups and peer connections.
     pub const V11: FormatVersion = FormatVersion(11);
+    /// Adds the frames, records, objects and peer calls that `docs/operate/upgrades.md` lists under
+    /// version 12.
+    pub const V12: FormatVersion = FormatVersion(12);
     /// The highest version that this build reads and writes.
-    pub const LATEST: FormatVersion = FormatVersion::V11;
+    pub const LATEST: FormatVersion = FormatVersion::V12;
 }
 
 impl From<KeyFormat> for FormatVersion {
