@@ -154,7 +154,7 @@ fn wal_entries(file: &[u8], kind: EntryKind) -> Vec<usize> {
     const KIND_AT: usize = 68;
     let is_entry =
         |at: &usize| file[*at..].starts_with(b"MRWF") && file[at + KIND_AT] == kind as u8;
-    (0..file.len()).step_by(4096).filter(is_entry).collect()
+    (0..file.len()).step_by(128).filter(is_entry).collect()
 }
 
 #[test]

@@ -80,11 +80,8 @@ fn corrupt_last_write(data: &Path, marker: &[u8]) {
     for stream in ["wal-0", "wal-1"].map(|name| data.join(".millrace").join(name)) {
         let path = stream.join("00000000000000000001.wal");
         let mut bytes = std::fs::read(&path).expect("the first WAL file");
-        let holds_marker = |block: &[u8]| {
-            block.starts_with(b"MRWF") && block.windows(marker.len()).any(|part| part == marker)
-        };
-        if let Some(block) = bytes.chunks(4096).position(holds_marker) {
-            bytes[block * 4096 + 200..].fill(0);
+        if let Some(at) = bytes.windows(marker.len()).position(|part| part == marker) {
+            bytes[at..].fill(0);
             std::fs::write(&path, bytes).expect("it is writable");
             for staged in ["staged-0", "staged-1"] {
                 std::fs::write(stream.join(staged), []).expect("it is writable");

@@ -119,4 +119,5 @@ pub use spill::directory::partition_of_spill;
 pub use spill::spills::Spills;
 pub use startup::recovered_logs::{RecoveredLog, keep_newer, newest_logs};
 pub use startup::stream::{RecoveredStream, StreamError, read_stream, wal_options};
+pub use startup::wal_format::upgrade_wal;
 pub use transactions::writer::{TransactionWriter, TxnMarker, TxnProducer};

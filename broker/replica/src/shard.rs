@@ -179,7 +179,7 @@ impl ReplicaShard {
         let tail = TailBytes::new(&shard);
         let options = RaftOptions::new(replica_of(node.node_id()), shard.id.0);
         let options = shard.data.space.fit_raft(within_wal_files(options, &node.config));
-        let options = node.memory.fit_raft(options);
+        let options = node.memory.fit_raft(options).with_delayed_commit_notices();
         let options = options.with_election_timeout(node.config.election_timeout);
         let extents = ShardExtents::new(&options);
         let metrics = shard.metrics.clone();

@@ -53,6 +53,8 @@ mutants! {
     DeletedTopicKeepsFiles = "deleted-topic-keeps-files",
     DeletionForgotten = "deletion-forgotten",
     EarlierAssignmentContinued = "earlier-assignment-continued",
+    LastWalPageReused = "last-wal-page-reused",
+    PackedFramesNotRead = "packed-frames-not-read",
     UncommittedNotSalvaged = "uncommitted-not-salvaged",
     ExtentNotSynced = "extent-not-synced",
     ReplacedExtentKept = "replaced-extent-kept",

@@ -7,6 +7,7 @@ use bytes::Bytes;
 use local_store::wal::WalPosition;
 use raft::eraftpb::Message;
 
+use crate::commit_notices::DueNotices;
 use crate::staging::Unstaged;
 use crate::{
     EntryKind, LogStart, Membership, RaftGroupId, RaftIndex, ReplicaId, Term, WindowTicket,
@@ -196,4 +197,5 @@ pub(crate) struct Outbox {
     pub last_staged: Option<WalPosition>,
     /// The positions of the frames among `queued_frames` whose commit nothing waits for.
     pub deferrable: Vec<WalPosition>,
+    pub notices: DueNotices,
 }

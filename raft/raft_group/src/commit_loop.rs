@@ -11,8 +11,7 @@
 //! The next write starts before the entries of the previous one are delivered, so disk I/O overlaps
 //! with the broker's work. If there is nothing to deliver, the loop uses
 //! [`FrameLog::write_queued_alone`], which may block. At low load each entry costs one write; under
-//! load each write carries everything that arrived during the previous one. Only a flood of small
-//! `memory` entries is slowed, by microseconds (`padding.rs`).
+//! load each write carries everything that arrived during the previous one.
 
 use std::future::{Future, poll_fn};
 use std::mem;
@@ -21,10 +20,9 @@ use std::task::Poll;
 use std::time::Duration;
 
 use local_store::wal::WalError;
-use runtime::time::{Instant, sleep, timeout};
+use runtime::time::timeout;
 
 use crate::apply::Event;
-use crate::padding::{PAUSE, PaddingBudget, SMALL_WINDOW_BYTES};
 use crate::{Apply, CommitNeed, FrameLog, RaftShard, Transport};
 
 /// The longest deferral of a write. It adds to what a power loss can take from `memory` topics.
@@ -44,10 +42,16 @@ impl<W: FrameLog> RaftShard<W> {
     ) -> Result<(), WalError> {
         let mut commit = pin!(self.write_and_deliver(&mut apply, &mut transport));
         let mut staging = pin!(self.run_staging_loop());
+        let mut prompt_notices = pin!(self.run_prompt_notice_loop());
+        let mut delayed_notices = pin!(self.run_delayed_notice_loop());
         let result = poll_fn(|context| {
             let committed = commit.as_mut().poll(context);
-            if committed.is_pending() && !self.wal.may_block() {
-                let Poll::Pending = staging.as_mut().poll(context);
+            if committed.is_pending() {
+                if !self.wal.may_block() {
+                    let Poll::Pending = staging.as_mut().poll(context);
+                }
+                let Poll::Pending = prompt_notices.as_mut().poll(context);
+                let Poll::Pending = delayed_notices.as_mut().poll(context);
             }
             committed
         })
@@ -65,7 +69,6 @@ impl<W: FrameLog> RaftShard<W> {
         apply: &mut impl Apply,
         transport: &mut impl Transport,
     ) -> Result<(), WalError> {
-        let mut padding = PaddingBudget::new();
         loop {
             self.close_windows()?;
             if !self.has_queued() {
@@ -83,7 +86,7 @@ impl<W: FrameLog> RaftShard<W> {
             }
             let is_deferred = self.may_defer();
             if is_deferred {
-                self.defer_write(apply, transport, &mut padding).await?;
+                self.defer_write(apply, transport).await?;
             }
             if accepted || is_deferred {
                 // Let memory-durability responses go out before the write takes the CPU.
@@ -105,11 +108,7 @@ impl<W: FrameLog> RaftShard<W> {
                 if let Some(result) = done {
                     break result?;
                 }
-                let work = async {
-                    self.work.notified().await;
-                    self.limit_padding(&mut padding).await;
-                };
-                done = done_or_work(write.as_mut(), work).await;
+                done = done_or_work(write.as_mut(), self.work.notified()).await;
                 if done.is_none() {
                     self.close_windows()?;
                     self.dispatch(apply, transport);
@@ -138,36 +137,17 @@ impl<W: FrameLog> RaftShard<W> {
         &self,
         apply: &mut impl Apply,
         transport: &mut impl Transport,
-        padding: &mut PaddingBudget,
     ) -> Result<(), WalError> {
         let accept = async {
             self.dispatch(apply, transport);
             while self.may_defer() {
                 self.work.notified().await;
-                self.limit_padding(padding).await;
                 self.close_windows()?;
                 self.dispatch(apply, transport);
             }
             Ok(())
         };
         timeout(DEFERRAL_MAX, accept).await.unwrap_or(Ok(()))
-    }
-
-    /// Leaves small `memory` windows open for a moment, if too many have been closed lately.
-    async fn limit_padding(&self, budget: &mut PaddingBudget) {
-        let is_small = |bytes: &usize| (1..SMALL_WINDOW_BYTES).contains(bytes);
-        let small = self.state.borrow().memory_windows().filter(is_small).count();
-        if small == 0 || budget.admit(small, Instant::now()) {
-            return;
-        }
-        let open_bytes = || self.state.borrow().memory_windows().sum::<usize>();
-        let before = open_bytes();
-        sleep(PAUSE).await;
-        // Requests that have arrived meanwhile run first.
-        yield_once().await;
-        if open_bytes() == before {
-            budget.forgive();
-        }
     }
 
     fn check_failure(&self) -> Result<(), WalError> {
@@ -256,7 +236,7 @@ impl<W: FrameLog> RaftShard<W> {
 }
 
 /// Yields so that every ready task runs first.
-async fn yield_once() {
+pub(crate) async fn yield_once() {
     let mut yielded = false;
     poll_fn(|context| {
         if mem::replace(&mut yielded, true) {

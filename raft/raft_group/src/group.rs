@@ -14,12 +14,13 @@
 
 use std::collections::VecDeque;
 
-use local_store::wal::{FrameBuilder, WalError, WalPosition};
+use local_store::wal::{WalError, WalPosition};
 use raft::eraftpb::{Message, MessageType};
 use raft::{Raft, StateRole};
 use slog::Logger;
 
 use crate::apply::{Event, Leadership, LeadershipChange, Outbox};
+use crate::commit_notices::CommitNotices;
 use crate::frame_kind::FrameKind;
 use crate::group_confirmation::Confirmation;
 use crate::group_log::{GroupLog, LogEntry};
@@ -32,23 +33,11 @@ use crate::lost_entries::LostEntries;
 use crate::options::RaftOptions;
 use crate::references::DroppedTail;
 use crate::replica_lag::LagLimit;
+use crate::unwritten::{Unwritten, seal_rewrite};
 use crate::window::{Window, WindowLimits, WindowTicket};
 use crate::{
     EntryKind, FrameLog, GroupCheckpoint, GroupError, RaftGroupId, RaftIndex, ReplicaId, Term,
 };
-
-/// Frames of one group that were sealed together, and the actions that wait for their durability.
-pub(crate) struct Unwritten {
-    /// The position of the last frame.
-    pub position: WalPosition,
-    pub bytes: usize,
-    pub frames: usize,
-    pub hard_state: Option<HardState>,
-    /// Index and term of the last entry among them.
-    pub last_entry: Option<(u64, u64)>,
-    /// To be sent once the frames are durable.
-    pub messages: Vec<Message>,
-}
 
 /// Entries that are being copied to the end of the stream.
 pub(crate) struct Rewriting {
@@ -121,6 +110,7 @@ pub(crate) struct Group {
     pub(crate) confirmation: Confirmation,
     /// When the other members last responded, while this replica leads.
     pub(crate) responses: Responses,
+    pub(crate) notices: CommitNotices,
     /// Back-pressure from in-sync followers, while this replica leads.
     pub(crate) lag_limit: Option<LagLimit>,
     #[cfg(simulation)]
@@ -197,6 +187,7 @@ impl Group {
             copies: ReplicaAckRequests::default(),
             confirmation: Confirmation::default(),
             responses: Responses::default(),
+            notices: CommitNotices::default(),
             lag_limit: None,
             #[cfg(simulation)]
             commit_seen: 0,
@@ -228,7 +219,7 @@ impl Group {
         };
         let tag = FrameKind::Origin.tag(self.id, origin.start.term, origin.start.index);
         let sealed = seal_rewrite(wal, tag, &origin.encode(), None)?;
-        self.push_unwritten(Unwritten::at(sealed.position, sealed.frame.len()), out);
+        self.push_unwritten(Unwritten::at(sealed.position, sealed.bytes), out);
         self.origin = Some(sealed.position);
         self.rewrite_entries(start_index + 1, wal, out)
     }
@@ -284,7 +275,7 @@ impl Group {
             if entry.is_reference { FrameKind::Reference } else { FrameKind::Copy(entry.kind) };
         let tag = kind.tag(self.id, Term(entry.term), RaftIndex(index));
         let sealed = seal_rewrite(wal, tag, &entry.payload, entry.checksum)?;
-        self.push_unwritten(Unwritten::at(sealed.position, sealed.frame.len()), out);
+        self.push_unwritten(Unwritten::at(sealed.position, sealed.bytes), out);
         Ok(LogEntry { payload: sealed.payload, position: sealed.position, ..*entry })
     }
 
@@ -375,6 +366,7 @@ impl Group {
             return Ok(());
         }
         self.raft.tick();
+        self.notices.tick();
         self.forget_silent_leader();
         if self.is_leader() {
             self.responses.ticks += 1;
@@ -460,37 +452,9 @@ impl Group {
             self.copies.clear();
             self.confirmation.clear();
             self.responses.clear();
+            self.notices.clear();
         }
         self.leadership = now;
         out.events.push(Event::Leadership(now));
     }
-}
-
-impl Unwritten {
-    pub fn at(position: WalPosition, bytes: usize) -> Unwritten {
-        Unwritten {
-            position,
-            bytes,
-            frames: 1,
-            hard_state: None,
-            last_entry: None,
-            messages: Vec::new(),
-        }
-    }
-
-    pub fn add(&mut self, position: WalPosition, bytes: usize) {
-        self.position = position;
-        self.bytes += bytes;
-        self.frames += 1;
-    }
-}
-
-/// Seals a frame with a copy of `payload`.
-pub(crate) fn seal_rewrite<W: FrameLog>(
-    wal: &W,
-    tag: local_store::wal::FrameTag,
-    payload: &[u8],
-    checksum: Option<u32>,
-) -> Result<local_store::wal::SealedFrame, WalError> {
-    wal.seal(FrameBuilder::copy_of(payload, checksum), tag)
 }

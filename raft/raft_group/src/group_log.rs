@@ -11,7 +11,7 @@
 use std::collections::VecDeque;
 
 use bytes::Bytes;
-use local_store::wal::{FRAME_ALIGNMENT, WalPosition};
+use local_store::wal::WalPosition;
 use raft::eraftpb::{self, EntryType};
 use raft::{GetEntriesContext, RaftState, Storage, StorageError};
 
@@ -22,8 +22,6 @@ use crate::{EntryKind, HardState, LogStart, Membership, RaftIndex, Term};
 pub(crate) const ENTRY_OVERHEAD_BYTES: u64 = 32;
 /// Capacity for this many entries is never given up.
 const ENTRIES_KEPT: usize = 256;
-/// Approximate overhead of a frame, before alignment.
-const FRAME_HEADER_BYTES: usize = 128;
 
 /// A log entry and the WAL position of its frame.
 #[derive(Clone, Debug, PartialEq)]
@@ -44,9 +42,9 @@ impl LogEntry {
         LogEntry { term, kind, payload, checksum: None, position, is_reference: false }
     }
 
-    /// The memory that the entry retains: its aligned frame.
+    /// The memory that the entry retains.
     fn memory_bytes(&self) -> usize {
-        (FRAME_HEADER_BYTES + self.payload.len()).next_multiple_of(FRAME_ALIGNMENT)
+        self.position.footprint(self.payload.len())
     }
 
     /// Converts to a `raft` entry without copying the payload.
@@ -232,6 +230,10 @@ impl GroupLog {
     pub fn replace(&mut self, index: u64, entry: LogEntry) {
         let at = (index - self.start_index - 1) as usize;
         assert_eq!(self.entries[at].term, entry.term, "entry {index} changed its term");
+        if index > self.released_to {
+            self.memory_bytes += entry.memory_bytes();
+            self.memory_bytes -= self.entries[at].memory_bytes();
+        }
         self.entries[at] = entry;
     }
 

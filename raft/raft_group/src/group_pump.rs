@@ -22,13 +22,16 @@ use runtime::Mutant;
 use crate::apply::{Committed, Event, Leadership, MembershipChange, Outbox};
 use crate::conf_change::ConfChange;
 use crate::frame_kind::FrameKind;
-use crate::group::{Group, Unwritten, seal_rewrite};
+use crate::group::Group;
 use crate::group_log::{LogEntry, checksum_of, kind_of};
 use crate::group_state::{HardState, Membership};
+use crate::unwritten::{Unwritten, seal_rewrite};
 use crate::{EntryKind, FrameLog, RaftIndex, RaftShard, ReplicaId, Term};
 
 /// A WAL with this many queued frames gets no further probe.
 const PROBED_FRAMES_MAX: usize = 1024;
+/// A group keeps the memory for this many outgoing messages.
+const MESSAGES_KEPT: usize = 4;
 
 impl<W: FrameLog> RaftShard<W> {
     /// Writes a frame without effect, so that the WAL shows the disk's latency. It also queues
@@ -145,7 +148,7 @@ impl Group {
     ) -> Result<(), WalError> {
         let tag = FrameKind::HardState.tag(self.id, self.framed.term, self.framed.commit);
         let frame = seal_rewrite(wal, tag, &self.framed.encode(), None)?;
-        self.push_unwritten(Unwritten::at(frame.position, frame.frame.len()), out);
+        self.push_unwritten(Unwritten::at(frame.position, frame.bytes), out);
         Ok(())
     }
 
@@ -163,8 +166,8 @@ impl Group {
     ) -> Result<(), WalError> {
         let mut unwritten: Option<Unwritten> = None;
         let mut add = |frame: &SealedFrame| match &mut unwritten {
-            Some(unwritten) => unwritten.add(frame.position, frame.frame.len()),
-            None => unwritten = Some(Unwritten::at(frame.position, frame.frame.len())),
+            Some(unwritten) => unwritten.add(frame.position, frame.bytes),
+            None => unwritten = Some(Unwritten::at(frame.position, frame.bytes)),
         };
         let now = self.hard_state();
         let hard_state = self.needs_hard_state(&now).then_some(now);
@@ -213,6 +216,7 @@ impl Group {
             return;
         }
         let mut messages = mem::take(&mut self.raft.msgs);
+        self.withhold_notices(&mut messages, out);
         self.memory.mark(&mut messages);
         self.stamp_unneeded(&mut messages);
         self.add_acknowledged_to_heartbeats(&mut messages);
@@ -226,9 +230,11 @@ impl Group {
         let early = messages.extract_if(.., |message| is_early(message));
         out.messages.extend(early.map(|message| (self.id, message)));
         match self.unwritten.back_mut() {
-            Some(last) if !ahead_of_write => last.messages.extend(messages),
-            _ => out.messages.extend(messages.into_iter().map(|message| (self.id, message))),
+            Some(last) if !ahead_of_write => last.messages.append(&mut messages),
+            _ => out.messages.extend(messages.drain(..).map(|message| (self.id, message))),
         }
+        messages.shrink_to(MESSAGES_KEPT);
+        self.raft.msgs = messages;
     }
 
     /// Delivers committed entries, whether or not they are durable locally. Returns the open

@@ -20,8 +20,9 @@ use raft::prelude::Snapshot;
 
 use crate::apply::{Event, MembershipChange, Outbox, SnapshotOffer};
 use crate::frame_kind::FrameKind;
-use crate::group::{Group, Unwritten, seal_rewrite};
+use crate::group::Group;
 use crate::group_state::{HardState, LogStart, Membership, Origin};
+use crate::unwritten::{Unwritten, seal_rewrite};
 use crate::{FrameLog, GroupCheckpoint, GroupError, RaftIndex, ReplicaId, StepError, Term};
 
 /// An installed snapshot whose origin frame is not durable yet.
@@ -179,7 +180,7 @@ impl Group {
         };
         let tag = FrameKind::Origin.tag(self.id, start.term, start.index);
         let sealed = seal_rewrite(wal, tag, &origin.encode(), None)?;
-        let unwritten = Unwritten::at(sealed.position, sealed.frame.len());
+        let unwritten = Unwritten::at(sealed.position, sealed.bytes);
         self.push_unwritten(Unwritten { hard_state: Some(hard_state), ..unwritten }, out);
         self.framed = hard_state;
         self.installing = Some(Installing { origin: sealed.position, before, needed });

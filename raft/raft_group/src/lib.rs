@@ -13,6 +13,7 @@
 mod apply;
 mod byte_reader;
 mod commit_loop;
+mod commit_notices;
 mod conf_change;
 mod error;
 mod frame_kind;
@@ -40,7 +41,6 @@ mod memory_wal;
 #[cfg(simulation)]
 pub mod observer;
 mod options;
-mod padding;
 mod progress;
 mod raft_logger;
 mod references;
@@ -50,6 +50,7 @@ mod shard;
 mod shard_report;
 mod shard_state;
 mod staging;
+mod unwritten;
 mod window;
 mod wire;
 

@@ -217,7 +217,7 @@ impl FrameLog for MemoryWal {
             state.frames.push(MemoryFrame { position, tag, payload: payload.clone() });
         }
         let checksum = frame.checksum();
-        Ok(SealedFrame { position, payload: payload.clone(), checksum, frame: payload })
+        Ok(SealedFrame { position, bytes: payload.len(), payload, checksum })
     }
 
     async fn write_queued(&self) -> Result<WalPosition, WalError> {

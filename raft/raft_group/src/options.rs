@@ -30,6 +30,8 @@ pub const MESSAGES_IN_FLIGHT_MAX: usize = 256;
 /// An election timeout that leaves room for the syncs of an election on a slow disk.
 const ELECTION_TIMEOUT: Duration = Duration::from_millis(500);
 const ELECTION_TICKS: u32 = 10;
+/// Above 200 entries per second, a group then needs no commit notices.
+const COMMIT_NOTICE_DELAY: Duration = Duration::from_millis(5);
 
 /// How a shard runs its groups.
 #[derive(Clone, Debug)]
@@ -53,6 +55,9 @@ pub struct RaftOptions {
     /// Seeds the election timeouts and is their only source of randomness. Must be the same on all
     /// replicas.
     pub election_seed: u64,
+    /// How long a commit notice waits for an append to carry it (`commit_notices.rs`). With zero,
+    /// this shard's followers request prompt notices.
+    pub commit_notice_delay: Duration,
 }
 
 impl RaftOptions {
@@ -69,6 +74,7 @@ impl RaftOptions {
             leaderless_tick_divisor: 1,
             heartbeat_ticks: 2,
             election_seed: 0,
+            commit_notice_delay: Duration::ZERO,
         }
     }
 
@@ -82,6 +88,11 @@ impl RaftOptions {
     pub fn with_election_timeout(self, timeout: Duration) -> RaftOptions {
         let divisor = ELECTION_TIMEOUT.as_millis().div_ceil(timeout.as_millis().max(1));
         RaftOptions { leaderless_tick_divisor: divisor as usize, ..self }
+    }
+
+    /// The options for a shard that reports its readers with [`crate::RaftShard::note_reader`].
+    pub fn with_delayed_commit_notices(self) -> RaftOptions {
+        RaftOptions { commit_notice_delay: COMMIT_NOTICE_DELAY, ..self }
     }
 
     /// The queue size up to which windows are closed during a write. The rest of the queue is

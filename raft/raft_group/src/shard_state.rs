@@ -12,13 +12,14 @@ use slog::Logger;
 
 use crate::apply::{Event, Leadership, Outbox};
 use crate::frame_kind::FrameKind;
-use crate::group::{Group, Unwritten, seal_rewrite};
+use crate::group::Group;
 use crate::group_state::{HardState, LogStart, Membership};
 use crate::lost_entries::LostEntries;
 use crate::options::{FOLLOWED_SHARE, PEER_LOG_BYTES_MIN, RaftOptions};
 use crate::raft_logger::raft_logger;
 use crate::replay::RecoveredGroup;
 use crate::shard_report::{GroupStatus, ShardCheckpoint, ShardStats};
+use crate::unwritten::{Unwritten, seal_rewrite};
 use crate::window::{Durability, Window};
 use crate::{FrameLog, GroupError, ProposeError, RaftGroupId, RaftIndex, ReplicaId, Term};
 
@@ -53,12 +54,14 @@ fn closes_during_write(group: &Group, durability: Durability, has_room: bool) ->
 
 impl ShardState {
     pub fn new(options: RaftOptions, durable_end: WalPosition) -> ShardState {
+        let mut out = Outbox::default();
+        out.notices.allows_delay = !options.commit_notice_delay.is_zero();
         ShardState {
             options,
             logger: raft_logger(),
             groups: BTreeMap::new(),
             opened: Vec::new(),
-            out: Outbox::default(),
+            out,
             next_sequence: 0,
             writing: false,
             durable_end,
@@ -216,12 +219,6 @@ impl ShardState {
         let followed = self.groups.values().filter(|group| !group.is_leader());
         self.group(id).is_some_and(|group| queued(group) > 0)
             && followed.map(queued).sum::<usize>() >= bytes_max
-    }
-
-    /// The sizes of the open `memory` windows.
-    pub fn memory_windows(&self) -> impl Iterator<Item = usize> {
-        let windows = self.opened.iter().filter_map(|id| self.groups.get(id)?.window.as_ref());
-        windows.filter(|window| window.durability == Durability::Memory).map(Window::len)
     }
 
     /// Proposes the contents of the open windows that are due.

@@ -1,5 +1,6 @@
 //! Integration tests of `raft_group`, in one binary: each further binary costs a link step.
 
+mod commit_notices;
 mod crash;
 mod leaderless;
 mod lost_entries;

@@ -22,4 +22,5 @@ mod surplus;
 mod sync_together;
 mod transactions;
 mod wal_crash;
+mod wal_packing;
 mod wal_staging;

@@ -31,7 +31,6 @@ pub fn seal(wal: &Wal, number: u64, len: usize) -> WalPosition {
     let tag = FrameTag { owner: number, kind: 3, major: number * 2, minor: number * 3 };
     let sealed = wal.seal(builder, tag).expect("frame is sealed");
     assert_eq!(sealed.payload, payload(number, len));
-    assert_eq!(sealed.frame.len() % local_store::wal::FRAME_ALIGNMENT, 0);
     sealed.position
 }
 
@@ -55,7 +54,7 @@ pub async fn read_all(
 }
 
 /// The disk content if only some of the sectors that differ between two images were written.
-fn torn(before: &Image, after: &Image, mut arrives: impl FnMut(usize) -> bool) -> Image {
+pub fn torn(before: &Image, after: &Image, mut arrives: impl FnMut(usize) -> bool) -> Image {
     let mut image = after.clone();
     let mut changed = 0;
     for (name, bytes) in &mut image {
@@ -305,6 +304,7 @@ enum Step {
     Seal(usize),
     Write,
     ReleaseAll,
+    Pack,
     Restart,
     /// Seals and writes frames, then crashes; only the sectors whose bit is set reach the disk.
     Crash {
@@ -314,12 +314,13 @@ enum Step {
 }
 
 fn steps() -> impl Strategy<Value = Vec<Step>> {
-    let len = prop_oneof![4 => 0..5000usize, 1 => 5000..40_000usize];
+    let len = prop_oneof![2 => 0..500usize, 4 => 0..5000usize, 1 => 5000..40_000usize];
     prop::collection::vec(
         prop_oneof![
             6 => len.clone().prop_map(Step::Seal),
             5 => Just(Step::Write),
             1 => Just(Step::ReleaseAll),
+            2 => Just(Step::Pack),
             1 => Just(Step::Restart),
             2 => (prop::collection::vec(len, 1..4), any::<u64>())
                 .prop_map(|(lens, sectors)| Step::Crash { lens, sectors }),
@@ -396,6 +397,7 @@ impl Model {
                 self.wal().release_before(self.from.position);
                 self.durable.clear();
             }
+            Step::Pack => self.wal().pack_frames().await.unwrap(),
             Step::Restart => self.reopen(Vec::new()).await,
             Step::Crash { lens, sectors } => {
                 self.write().await;

@@ -16,7 +16,8 @@
 use runtime::sim::{BitFlip, NodeHandle};
 use std::path::PathBuf;
 
-const BLOCK: usize = 4096;
+/// Frames begin at multiples of this.
+const BLOCK: usize = 128;
 /// Only this many of the newest frames are worth corrupting.
 const RECENT: usize = 12;
 const FRAME_MAGIC: &[u8] = b"MRWF";

@@ -52,6 +52,8 @@ pub const ALL: &[MutantSpec] = &[
     mutant(Mutant::WalWriteNotAwaited, "entries are committed before their write ended"),
     mutant(Mutant::WalErrorIgnored, "a WAL write that failed counts as written"),
     mutant(Mutant::CorruptionTakenForTheEnd, "a corrupt frame ends the replay"),
+    mutant(Mutant::PackedFramesNotRead, "replay looks for frames only at the start of a page"),
+    mutant(Mutant::LastWalPageReused, "after a restart the WAL continues in its last synced page"),
     mutant(Mutant::ReplaySkipsBatches, "batches are not replayed from the WAL"),
     mutant(Mutant::AcknowledgedBeforeDurable, "produce is acknowledged once offsets are assigned"),
     mutant(Mutant::CommitBeforeDurable, "an offset commit is acknowledged before it is durable"),

@@ -109,6 +109,9 @@ impl Shard {
         runtime::allocator::enable_cache(self.node.config.allocator_cache_bytes);
         self.spawn(Class::Latency, |shard| async move { shard.router.receive().await });
         self.replicas.group_host.start(PeerTransport::new(&self.cluster.peers));
+        self.spawn(Class::Latency, |shard| async move {
+            replica::upgrade_wal(&shard.replicas.images, &shard.replicas.wal).await;
+        });
         self.upkeep.start();
         self.replicas.transactions.run_gauges();
         self.tiering.catalog.start();

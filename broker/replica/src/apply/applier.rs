@@ -206,7 +206,7 @@ impl Applier {
     /// Applies one committed entry.
     fn apply_entry(&self, committed: &Committed) {
         let (group, index) = (committed.raft_group, committed.index);
-        let mut bytes = committed.payload.len();
+        let mut bytes = committed.position.footprint(committed.payload.len());
         self.extent_queues.term_reached(group, committed.term);
         match committed.kind {
             EntryKind::Inline => {

@@ -17,8 +17,6 @@ use runtime::time;
 use crate::handles::raft::Raft;
 use crate::partitions::partition::Partition;
 
-/// A commit pins at least one unit of the WAL.
-const FRAME_BYTES_MIN: usize = 4096;
 /// A batch up to this size is latency-sensitive. Java's producer fills 16 KiB under load.
 pub(crate) const SMALL_BATCH_BYTES_MAX: usize = 8 << 10;
 
@@ -62,7 +60,7 @@ impl Backlog {
     pub(crate) fn entry_applied(&self, group: RaftGroupId, index: RaftIndex, bytes: usize) {
         self.wake_if_idle();
         self.applied.borrow_mut().insert(group, index);
-        self.pinned.set(self.pinned.get() + bytes.max(FRAME_BYTES_MIN));
+        self.pinned.set(self.pinned.get() + bytes);
         self.shard.metrics.undestaged_bytes.set(self.pinned.get() as u64);
         if self.pinned.get() >= self.flush_threshold() {
             self.wake.notify_one();

@@ -16,7 +16,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use context::{Images, LogRateLimiter, ShardContext};
-use local_store::wal::{FRAME_ALIGNMENT, Wal};
+use local_store::wal::Wal;
 use metadata::{NodeId, RaftGroupId};
 use runtime::time::Instant;
 use serde::{Deserialize, Serialize};
@@ -145,7 +145,7 @@ impl DiskState {
     /// Counts an applied entry, and requests a check once enough has been written.
     pub(crate) fn count_written(&self, bytes: usize) {
         let unchecked = &self.unchecked_bytes;
-        unchecked.set(unchecked.get() + bytes.max(FRAME_ALIGNMENT) as u64);
+        unchecked.set(unchecked.get() + bytes as u64);
         if unchecked.get() < UNCHECKED_BYTES_MIN {
             return;
         }

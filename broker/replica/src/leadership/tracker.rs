@@ -27,7 +27,6 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use context::{Images, ShardContext};
-use local_store::wal::FRAME_ALIGNMENT;
 use metadata::{Image, METADATA_GROUP, RaftGroupId};
 use raft_group::{Committed, EntryKind, Leadership, LeadershipChange, ProposeError, RaftIndex};
 use runtime::collections::HashMap;
@@ -71,7 +70,7 @@ impl Held {
     fn bytes(&self) -> usize {
         match self {
             // A small entry pins a whole frame.
-            Held::Entry(committed) => committed.payload.len().max(FRAME_ALIGNMENT),
+            Held::Entry(committed) => committed.position.footprint(committed.payload.len()),
             Held::Leadership(_) => 0,
         }
     }

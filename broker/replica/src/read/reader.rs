@@ -111,8 +111,11 @@ impl PartitionReader {
                 return Err(ReadError::NotLeader);
             }
             check_epochs(&state, part)?;
-            if !state.leads() && self.would_hold_consumer(&state, part.offset) {
-                return Err(ReadError::NotLeader);
+            if !state.leads() {
+                if self.would_hold_consumer(&state, part.offset) {
+                    return Err(ReadError::NotLeader);
+                }
+                self.raft.note_reader(state.group());
             }
             let mut read = empty_read(&state);
             let is_within = part.offset <= read.high_watermark;

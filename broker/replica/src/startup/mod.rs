@@ -3,3 +3,4 @@
 pub(crate) mod recovered_logs;
 pub(crate) mod stream;
 mod wal_ends;
+pub(crate) mod wal_format;

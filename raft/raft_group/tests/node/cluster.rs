@@ -9,6 +9,7 @@ pub struct Cluster {
     pub network: Vec<Message>,
     /// Partitioned replicas, whose messages are dropped.
     pub cut: Vec<bool>,
+    pub delivered: usize,
     seed: u64,
 }
 
@@ -21,7 +22,7 @@ impl Cluster {
             node
         });
         let nodes: Vec<_> = nodes.collect();
-        Cluster { cut: vec![false; nodes.len()], nodes, network: Vec::new(), seed }
+        Cluster { cut: vec![false; nodes.len()], nodes, network: Vec::new(), delivered: 0, seed }
     }
 
     pub fn at(&mut self, replica: u64) -> &mut Node {
@@ -52,6 +53,7 @@ impl Cluster {
         if self.cut[from as usize - 1] || self.cut[to as usize - 1] {
             return;
         }
+        self.delivered += 1;
         match self.at(to).shard.step(GROUP, message) {
             Ok(()) | Err(StepError::NotMember { .. } | StepError::UnknownGroup(_)) => {}
             Err(error) => panic!("{error}"),

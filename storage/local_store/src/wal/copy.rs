@@ -65,11 +65,9 @@ impl WalCopy {
             let wanted = (bytes_max - position).min(READ_BYTES as u64) as usize;
             let bytes = file.read_at(position, wanted).await;
             let bytes = bytes.map_err(WalError::io("read", &path))?;
-            let offsets = (position..).step_by(FRAME_ALIGNMENT);
-            for (offset, block) in offsets.zip(bytes.chunks(FRAME_ALIGNMENT)) {
-                let Ok(header) = FrameHeader::parse(block) else { continue };
+            for header in FrameHeader::all_in(&bytes, number, position) {
                 let stream = self.stream.unwrap_or(header.stream);
-                if header.check_place(stream, number, offset).is_ok() {
+                if header.stream == stream {
                     (self.stream, has_headers) = (Some(stream), true);
                     self.epoch = self.epoch.max(header.epoch);
                     self.written_end = self.written_end.max(header.position.sequence + 1);

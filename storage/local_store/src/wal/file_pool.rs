@@ -87,14 +87,17 @@ impl FilePool {
         }
     }
 
-    /// Allocates space for a frame of `bytes`. Returns its file number and offset.
-    pub fn place(&mut self, bytes: u64) -> (u64, u64) {
-        if self.offset + bytes > self.planned[&self.number] {
-            self.move_to_next_file(bytes);
+    /// Allocates whole pages for a frame of `bytes`, which may begin in the `unused` end of the
+    /// previous page. Returns its file number and offset.
+    pub fn place(&mut self, bytes: u64, unused: u64) -> (u64, u64) {
+        let pages = |bytes: u64| bytes.next_multiple_of(super::FRAME_ALIGNMENT as u64);
+        let mut start = self.offset - unused;
+        if pages(start + bytes) > self.planned[&self.number] {
+            self.move_to_next_file(pages(bytes));
+            start = 0;
         }
-        let place = (self.number, self.offset);
-        self.offset += bytes;
-        place
+        self.offset = pages(start + bytes);
+        (self.number, start)
     }
 
     fn move_to_next_file(&mut self, bytes: u64) {

@@ -12,9 +12,10 @@ use bytes::Bytes;
 use super::WalPosition;
 use super::error::Found;
 
-/// Alignment of every frame in address, position and length: the direct I/O unit.
+/// Alignment of every write, and of every frame that is not packed: the direct I/O unit.
 pub const FRAME_ALIGNMENT: usize = 4096;
-/// Size of the header, and so the offset of the payload in the frame.
+/// Size of the header, and so the offset of the payload in the frame. Packed frames begin at its
+/// multiples, so no header spans two sectors.
 pub(crate) const HEADER_BYTES: usize = 128;
 const MAGIC: u32 = u32::from_le_bytes(*b"MRWF");
 const VERSION: u16 = 1;
@@ -38,12 +39,11 @@ pub struct FrameTag {
 #[derive(Clone, Debug)]
 pub struct SealedFrame {
     pub position: WalPosition,
-    /// The payload: a slice of `frame`, not a copy.
     pub payload: Bytes,
     /// CRC-32C of the payload.
     pub checksum: u32,
-    /// Header, payload and padding.
-    pub frame: Bytes,
+    /// The size of its header, payload and padding.
+    pub bytes: usize,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -57,7 +57,7 @@ pub(crate) struct FrameHeader {
     pub tag: FrameTag,
 }
 
-/// Bytes that a payload of this size takes in a file.
+/// Bytes that a payload of this size takes in a file, unless it is packed.
 pub(crate) fn frame_bytes(payload_bytes: usize) -> usize {
     (HEADER_BYTES + payload_bytes).next_multiple_of(FRAME_ALIGNMENT)
 }
@@ -130,17 +130,35 @@ impl FrameHeader {
         Ok(())
     }
 
-    /// Size of the whole frame in its file.
-    pub fn frame_bytes(&self) -> u64 {
-        frame_bytes(self.payload_bytes as usize) as u64
+    /// The headers among `bytes`, which are at `offset` in `file`, that were written for their place.
+    pub fn all_in(bytes: &[u8], file: u64, offset: u64) -> impl Iterator<Item = FrameHeader> {
+        let mut at = 0;
+        std::iter::from_fn(move || {
+            while at < bytes.len() {
+                let start = at;
+                at += HEADER_BYTES;
+                if bytes[start] == MAGIC as u8
+                    && let Ok(header) = FrameHeader::parse(&bytes[start..])
+                    && header.check_place(header.stream, file, offset + start as u64).is_ok()
+                {
+                    return Some(header);
+                }
+            }
+            None
+        })
     }
 
-    /// The position after this frame, in the same file.
+    /// Size of the header and the payload.
+    pub fn frame_bytes(&self) -> u64 {
+        HEADER_BYTES as u64 + u64::from(self.payload_bytes)
+    }
+
+    /// The first position that the next frame can have in the same file.
     pub fn end(&self) -> WalPosition {
         WalPosition {
             sequence: self.position.sequence + 1,
             file: self.position.file,
-            offset: self.position.offset + self.frame_bytes(),
+            offset: self.position.offset + self.frame_bytes().next_multiple_of(HEADER_BYTES as u64),
         }
     }
 }
@@ -166,7 +184,7 @@ mod tests {
         let mut bytes = [0xff; HEADER_BYTES];
         header().write_to(&mut bytes);
         assert_eq!(FrameHeader::parse(&bytes), Ok(header()));
-        assert_eq!(header().frame_bytes(), 8192);
+        assert_eq!(header().end(), WalPosition { sequence: 78, file: 5, offset: 8192 + 5248 });
     }
 
     #[test]

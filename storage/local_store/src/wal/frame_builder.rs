@@ -1,9 +1,8 @@
 //! Collects the payload of one frame in place.
 //!
 //! The buffer reserves room for the header, so sealing a large frame copies nothing: the disk, the
-//! peers and the tail cache all share the appended bytes. The tail cache gets a copy of a small
-//! payload, since a record of a hundred bytes would otherwise pin a whole aligned frame for
-//! minutes.
+//! peers and the tail cache all share the appended bytes. A small frame is copied, since a record of
+//! a hundred bytes would otherwise pin a whole page for minutes.
 //!
 //! Large frames are allocated consecutively from slabs. The unused remainders are kept for later
 //! frames, several of them because several frames are open at a time. Small frames have their own
@@ -22,7 +21,7 @@ use super::frame::{FrameHeader, HEADER_BYTES, frame_bytes};
 /// Largest payload of a frame: with its header it just fills a file of 64 MiB.
 pub const PAYLOAD_BYTES_MAX: usize = (64 << 20) - HEADER_BYTES;
 
-/// Payloads up to this size are copied out of their frame, whose padding may be most of it.
+/// Frames with a payload up to this size are small: they are copied out of their buffer.
 const COPIED_PAYLOAD_BYTES_MAX: usize = 4 << 10;
 
 /// A payload that fills less than this fraction of its buffer is copied too.
@@ -126,9 +125,9 @@ impl FrameBuilder {
         &self.buffer[HEADER_BYTES..]
     }
 
-    /// Bytes that the sealed frame takes in its file.
-    pub(crate) fn frame_bytes(&self) -> usize {
-        frame_bytes(self.len())
+    /// Whether the frame is copied into its write, where it may share a page.
+    pub(crate) fn is_small(&self) -> bool {
+        self.len() <= COPIED_PAYLOAD_BYTES_MAX
     }
 
     /// CRC-32C of the payload: one pass, if it is not known.
@@ -136,25 +135,26 @@ impl FrameBuilder {
         self.checksum.unwrap_or_else(|| crc32c::crc32c(self.payload()))
     }
 
-    /// Writes the header. Returns the whole frame and its payload, which share one allocation
-    /// unless the payload is small.
+    /// Writes the header. Returns the frame and its payload. Unless it is small, the frame is
+    /// aligned and padded for direct I/O.
     pub(crate) fn finish(mut self, header: &FrameHeader) -> (Bytes, Bytes) {
         header.write_to(&mut self.buffer);
         let end = self.buffer.len();
-        self.buffer.pad();
         if let Some(rest) = self.buffer.split_remainder() {
             RESTS.with_borrow_mut(|rests| rests.keep(rest));
         }
+        if self.is_small() {
+            let frame = Bytes::copy_from_slice(&self.buffer);
+            let payload = frame.slice(HEADER_BYTES..);
+            return (frame, payload);
+        }
+        self.buffer.pad();
         // Room that was reserved for a larger window. In a mapping it was never touched.
         let capacity = self.buffer.capacity();
         let is_sparse = capacity < MAPPED_BYTES_MIN && end < capacity / SPARSE_DIVISOR;
         let frame = self.buffer.freeze();
         let payload = frame.slice(HEADER_BYTES..end);
-        if payload.len() <= COPIED_PAYLOAD_BYTES_MAX || is_sparse {
-            let copied = Bytes::copy_from_slice(&payload);
-            return (frame, copied);
-        }
-        (frame, payload)
+        (frame, if is_sparse { Bytes::copy_from_slice(&payload) } else { payload })
     }
 }
 
@@ -179,10 +179,9 @@ mod tests {
     }
 
     #[test]
-    fn a_small_payload_is_copied_and_a_large_one_shares_the_frame() {
+    fn a_small_frame_keeps_no_padding_and_a_large_one_is_not_copied() {
         let (frame, payload) = sealed(7, COPIED_PAYLOAD_BYTES_MAX);
-        assert_eq!(frame.slice(HEADER_BYTES..HEADER_BYTES + payload.len()), payload);
-        assert!(!holds(&frame, &payload));
+        assert_eq!(frame.slice(HEADER_BYTES..), payload);
         let (frame, payload) = sealed(7, COPIED_PAYLOAD_BYTES_MAX + 1);
         assert!(holds(&frame, &payload));
     }

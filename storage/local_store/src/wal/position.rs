@@ -7,6 +7,11 @@
 use std::cmp::Ordering;
 use std::fmt;
 
+use super::frame::{FRAME_ALIGNMENT, frame_bytes};
+
+/// The header and padding of a packed frame, and its owner's bookkeeping.
+const PACKED_OVERHEAD_BYTES: usize = 384;
+
 /// The position of a frame (or of the end of the log) in one WAL stream.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct WalPosition {
@@ -24,6 +29,20 @@ impl WalPosition {
 
     /// Size of [`WalPosition::encode`].
     pub const ENCODED_BYTES: usize = 24;
+
+    /// The same position, moved up to where a write can begin.
+    pub(super) fn aligned(self) -> WalPosition {
+        WalPosition { offset: self.offset.next_multiple_of(FRAME_ALIGNMENT as u64), ..self }
+    }
+
+    /// About what the frame here adds to memory and to the WAL. A page counts for the frame that
+    /// begins it.
+    pub fn footprint(self, payload_bytes: usize) -> usize {
+        match self == self.aligned() {
+            true => frame_bytes(payload_bytes),
+            false => payload_bytes + PACKED_OVERHEAD_BYTES,
+        }
+    }
 
     /// Sequence, file, offset; little-endian.
     pub fn encode(self) -> [u8; Self::ENCODED_BYTES] {

@@ -18,7 +18,7 @@ use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
 use runtime::Mutant;
-use runtime::fs::{self, DirectFile, WriteBackend};
+use runtime::fs::{self, AlignedBuf, DirectFile, WriteBackend};
 
 use super::error::Found;
 use super::file_pool::{file_number, file_path};
@@ -46,7 +46,7 @@ pub struct WalReader {
     /// Number and size of each file in the directory.
     pub(super) files: BTreeMap<u64, u64>,
     pub(super) from: WalPosition,
-    /// Where the next frame should be; the end of the log once `ended`.
+    /// The first position that the next frame can have; the aligned end of the log once `ended`.
     pub(super) next: WalPosition,
     pub(super) epoch_seen: u64,
     staged: StagedFrames,
@@ -62,7 +62,8 @@ pub struct WalReader {
 struct UnsyncedWrite {
     first_sequence: u64,
     begin: WalPosition,
-    frames: Vec<Bytes>,
+    /// Each with its offset in the file.
+    frames: Vec<(u64, Bytes)>,
     /// How many of them come from a staging file.
     staged: usize,
 }
@@ -75,7 +76,7 @@ struct Window {
 }
 
 enum Place {
-    /// The header, and the whole frame with its padding.
+    /// The header, and the frame without its padding.
     Frame(FrameHeader, Bytes),
     Nothing(Found),
 }
@@ -135,21 +136,39 @@ impl WalReader {
     /// Fails with [`WalError::Corrupt`] if a frame that had been durable cannot be read.
     pub async fn next(&mut self) -> Result<Option<RecoveredFrame>, WalError> {
         while !self.ended {
-            match self.place_at(self.next).await? {
+            let (position, place) = self.next_in_file().await?;
+            match place {
                 Place::Frame(header, frame) => return Ok(Some(self.advance(header, frame, false))),
                 Place::Nothing(found) => match self.next_staged() {
                     Some((header, frame)) => return Ok(Some(self.advance(header, frame, true))),
-                    None => self.leave_file(found).await?,
+                    None => self.leave_file(position, found).await?,
                 },
             }
         }
         Ok(None)
     }
 
+    /// Looks for the next frame at the next page, and then packed after the previous frame. In that
+    /// order, because the first frame of a later epoch supersedes what a torn write has left.
+    async fn next_in_file(&mut self) -> Result<(WalPosition, Place), WalError> {
+        let (packed, aligned) = (self.next, self.next.aligned());
+        let place = self.place_at(aligned).await?;
+        if packed == aligned
+            || matches!(place, Place::Frame(..))
+            || Mutant::PackedFramesNotRead.is_on()
+        {
+            return Ok((aligned, place));
+        }
+        let is_padding = self.files.get(&packed.file).is_none_or(|size| *size < aligned.offset)
+            || self.read(packed.file, packed.offset, 8).await?.iter().all(|byte| *byte == 0);
+        Ok(if is_padding { (aligned, place) } else { (packed, self.place_at(packed).await?) })
+    }
+
     fn next_staged(&mut self) -> Option<(FrameHeader, Bytes)> {
         let (header, frame) = self.staged.take_next(self.next)?;
         let size = *self.files.get(&header.position.file)?;
-        (header.epoch >= self.epoch_seen && header.end().offset <= size).then_some((header, frame))
+        let fits = header.end().aligned().offset <= size;
+        (header.epoch >= self.epoch_seen && fits).then_some((header, frame))
     }
 
     /// Moves past a frame, and keeps it until its write is known to be durable.
@@ -169,9 +188,9 @@ impl WalReader {
                 staged: 0,
             });
         }
-        let payload = payload_of(&header, &frame);
+        let payload = frame.slice(HEADER_BYTES..);
         let write = self.unsynced.last_mut().expect("pushed above");
-        write.frames.push(frame);
+        write.frames.push((header.position.offset, frame));
         write.staged += usize::from(is_staged);
         RecoveredFrame { position: header.position, tag: header.tag, payload }
     }
@@ -191,7 +210,18 @@ impl WalReader {
             let path = file_path(&self.dir, begin.file);
             let file = DirectFile::open(&path, self.files[&begin.file], self.backend).await;
             let file = file.map_err(WalError::io("open", &path))?;
-            let written = file.write_durable(begin.offset, frames.clone()).await;
+            let (start, mut pages) = (page_of(begin.offset), AlignedBuf::new());
+            if start < begin.offset {
+                // Replay began within this page.
+                let page = file.read_at(start, FRAME_ALIGNMENT).await;
+                pages = page.map_err(WalError::io("read", &path))?;
+            }
+            for (offset, frame) in frames {
+                pages.resize((offset - start) as usize);
+                pages.extend_from_slice(frame);
+            }
+            pages.pad();
+            let written = file.write_durable(start, vec![pages.freeze()]).await;
             written.map_err(WalError::io("write", &path))?;
         }
         let frames: usize = self.unsynced.drain(..).map(|write| write.staged).sum();
@@ -223,8 +253,7 @@ impl WalReader {
     }
 
     /// Handles a missing frame: continues in the next file, ends the log, or reports corruption.
-    async fn leave_file(&mut self, found: Found) -> Result<(), WalError> {
-        let missing = self.next;
+    async fn leave_file(&mut self, missing: WalPosition, found: Found) -> Result<(), WalError> {
         let next_file =
             WalPosition { sequence: missing.sequence, file: missing.file + 1, offset: 0 };
         let found_next = match self.place_at(next_file).await? {
@@ -235,26 +264,32 @@ impl WalReader {
             Place::Nothing(found) => found,
         };
         if Mutant::CorruptionTakenForTheEnd.is_on() {
-            self.ended = true;
+            self.end();
             return Ok(());
         }
-        if let Some(witness) = self.find_witness(missing).await? {
+        if let Some(witness) = self.find_witness(self.next).await? {
             return Err(self.corrupt(missing, found, witness));
         }
         if let Some(witness) = self.find_witness_beyond(missing.file).await? {
             // The frame was in this file, or was the first of the next one if it did not fit here.
             let next_has_another = matches!(found_next, Found::OtherFrame { .. });
-            let nothing_here =
-                matches!(found, Found::EndOfFile | Found::NoFrame | Found::OtherPlace { .. });
+            let nothing_here = missing == missing.aligned()
+                && matches!(found, Found::EndOfFile | Found::NoFrame | Found::OtherPlace { .. });
             return Err(if nothing_here && !next_has_another {
                 self.corrupt(next_file, found_next, witness)
             } else {
                 self.corrupt(missing, found, witness)
             });
         }
-        self.ended = true;
-        self.window = None;
+        self.end();
         Ok(())
+    }
+
+    fn end(&mut self) {
+        if Mutant::LastWalPageReused.is_on() {
+            self.next.offset = page_of(self.next.offset);
+        }
+        (self.next, self.ended, self.window) = (self.next.aligned(), true, None);
     }
 
     fn corrupt(&self, missing: WalPosition, found: Found, witness: WalPosition) -> WalError {
@@ -273,10 +308,10 @@ impl WalReader {
     async fn place_at(&mut self, position: WalPosition) -> Result<Place, WalError> {
         let WalPosition { sequence, file, offset } = position;
         let size = self.files.get(&file).copied().unwrap_or(0);
-        if offset + FRAME_ALIGNMENT as u64 > size {
+        if page_of(offset) + FRAME_ALIGNMENT as u64 > size {
             return Ok(Place::Nothing(Found::EndOfFile));
         }
-        let block = self.read(file, offset, FRAME_ALIGNMENT as u64).await?;
+        let block = self.read(file, offset, HEADER_BYTES as u64).await?;
         let header = match self.parse_own(&block, file, offset) {
             Ok(header) => header,
             Err(found) => return Ok(Place::Nothing(found)),
@@ -287,11 +322,11 @@ impl WalReader {
                 epoch: header.epoch,
             }));
         }
-        if offset + header.frame_bytes() > size {
+        if header.end().aligned().offset > size {
             return Ok(Place::Nothing(Found::Length { bytes: header.frame_bytes() }));
         }
         let frame = self.read(file, offset, header.frame_bytes()).await?;
-        let computed = crc32c::crc32c(&payload_of(&header, &frame));
+        let computed = crc32c::crc32c(&frame[HEADER_BYTES..]);
         if computed != header.payload_checksum {
             let expected = header.payload_checksum;
             return Ok(Place::Nothing(Found::PayloadChecksum { expected, found: computed }));
@@ -313,7 +348,7 @@ impl WalReader {
     ) -> Result<Option<WalPosition>, WalError> {
         let unit = FRAME_ALIGNMENT as u64;
         let size = self.files.get(&missing.file).copied().unwrap_or(0);
-        let mut offset = missing.offset + unit;
+        let mut offset = page_of(missing.offset) + unit;
         while offset + unit <= size {
             if let Some(found) = self.witness_at(missing.file, offset).await? {
                 return Ok(Some(found));
@@ -361,18 +396,20 @@ impl WalReader {
         }
     }
 
-    /// Returns the frame's position if `block` is the header of a witness.
+    /// The position of a witness whose header is in `block`.
     fn parse_witness(&self, block: &[u8], file: u64, offset: u64) -> Option<WalPosition> {
-        let header = self.parse_own(block, file, offset).ok()?;
-        (header.write_first > self.next.sequence).then_some(header.position)
+        let stream = self.identity?.stream;
+        let mut own = FrameHeader::all_in(block, file, offset).filter(|it| it.stream == stream);
+        own.find(|it| it.write_first > self.next.sequence).map(|it| it.position)
     }
 
     /// Reads `len` bytes at `offset`, which must lie within the file. Reads ahead, unless the
     /// following bytes are unreadable.
     async fn read(&mut self, number: u64, offset: u64, len: u64) -> Result<Bytes, WalError> {
-        let path = file_path(&self.dir, number);
+        let path = || file_path(&self.dir, number);
         let size = self.files[&number];
         if self.window.as_ref().is_none_or(|window| window.number != number) {
+            let path = path();
             let file = DirectFile::open(&path, size, self.backend).await;
             let file = file.map_err(WalError::io("open", &path))?;
             self.window = Some(Window { number, file, offset: 0, bytes: Bytes::new() });
@@ -380,17 +417,21 @@ impl WalReader {
         let window = self.window.as_mut().expect("opened above");
         let held = window.offset..window.offset + window.bytes.len() as u64;
         if offset < held.start || offset + len > held.end {
+            // Packed frames may be left in the page before.
+            let is_next_page = (number, offset) == (self.next.file, self.next.aligned().offset);
+            let start = page_of(if is_next_page { self.next.offset } else { offset });
+            let needed = (offset + len).next_multiple_of(FRAME_ALIGNMENT as u64) - start;
             // File sizes are multiples of the alignment unless a crash truncated the file.
-            let aligned = size - size % FRAME_ALIGNMENT as u64;
-            let mut wanted = WINDOW_BYTES.max(len).min(aligned - offset);
-            let mut bytes = window.file.read_at(offset, wanted as usize).await;
-            while bytes.is_err() && wanted > len {
-                wanted = (wanted / 2).next_multiple_of(FRAME_ALIGNMENT as u64).max(len);
-                bytes = window.file.read_at(offset, wanted as usize).await;
+            let mut wanted = WINDOW_BYTES.max(needed).min(page_of(size) - start);
+            let mut bytes = window.file.read_at(start, wanted as usize).await;
+            while bytes.is_err() && wanted > needed {
+                wanted = (wanted / 2).next_multiple_of(FRAME_ALIGNMENT as u64).max(needed);
+                bytes = window.file.read_at(start, wanted as usize).await;
             }
+            let path = path();
             window.bytes = bytes.map_err(WalError::io("read", &path))?.freeze();
-            window.offset = offset;
-            if (window.bytes.len() as u64) < len {
+            window.offset = start;
+            if (window.bytes.len() as u64) < needed {
                 return Err(WalError::MissingFile { file: path, reason: "the file was truncated" });
             }
         }
@@ -399,6 +440,6 @@ impl WalReader {
     }
 }
 
-fn payload_of(header: &FrameHeader, frame: &Bytes) -> Bytes {
-    frame.slice(HEADER_BYTES..HEADER_BYTES + header.payload_bytes as usize)
+fn page_of(offset: u64) -> u64 {
+    offset - offset % FRAME_ALIGNMENT as u64
 }

@@ -9,7 +9,7 @@ use std::io::ErrorKind;
 use std::path::Path;
 
 use bytes::Bytes;
-use runtime::fs::{self, AlignedBuf};
+use runtime::fs;
 
 use super::frame::{FrameHeader, HEADER_BYTES};
 use super::staging::staging_paths;
@@ -40,17 +40,11 @@ impl StagedFrames {
         Ok(staged)
     }
 
-    /// The frame that follows a log ending at `end`, aligned and padded as in its WAL file.
+    /// The frame that follows a log ending at `end`.
     pub(super) fn take_next(&mut self, end: WalPosition) -> Option<(FrameHeader, Bytes)> {
         let (header, bytes) = self.0.remove(&end.sequence)?;
         let in_next_file = WalPosition { file: end.file + 1, offset: 0, ..end };
-        if header.position != end && header.position != in_next_file {
-            return None;
-        }
-        let mut frame = AlignedBuf::with_capacity(header.frame_bytes() as usize);
-        frame.extend_from_slice(&bytes);
-        frame.pad();
-        Some((header, frame.freeze()))
+        [end, end.aligned(), in_next_file].contains(&header.position).then_some((header, bytes))
     }
 }
 

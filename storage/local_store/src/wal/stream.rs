@@ -19,12 +19,12 @@ use runtime::time::Instant;
 
 use super::file_pool::{FilePool, WalFile, file_path};
 use super::file_supply::FileSupply;
-use super::frame::{FrameHeader, HEADER_BYTES};
+use super::frame::{FRAME_ALIGNMENT, FrameHeader, HEADER_BYTES};
 use super::reader::WalReader;
 use super::staging::Staging;
 use super::starts::Starts;
 use super::stream_identity::StreamIdentity;
-use super::write_queue::{State, WalStats};
+use super::write_queue::{Chunk, State, WalStats};
 use super::{FrameBuilder, FrameTag, ReplayPoint, SealedFrame, WalError, WalOptions, WalPosition};
 
 /// Whether other tasks on the shard are waiting to run during a write.
@@ -38,7 +38,7 @@ enum ShardLoad {
 pub struct Wal {
     pub(super) dir: PathBuf,
     pub(super) options: WalOptions,
-    identity: StreamIdentity,
+    identity: Cell<StreamIdentity>,
     /// The position of this epoch's first frame, which may not be written yet.
     begin: WalPosition,
     pub(super) state: RefCell<State>,
@@ -68,10 +68,8 @@ impl Wal {
             fs::sync_dir(parent).await.map_err(WalError::io("sync", parent))?;
         }
         let identity = match reader.identity {
-            Some(StreamIdentity { stream, epoch }) => {
-                StreamIdentity { stream, epoch: epoch.max(reader.epoch_seen) + 1 }
-            }
-            None => StreamIdentity { stream: runtime::random::u64(), epoch: 1 },
+            Some(last) => StreamIdentity { epoch: last.epoch.max(reader.epoch_seen) + 1, ..last },
+            None => StreamIdentity { stream: runtime::random::u64(), epoch: 1, is_packed: false },
         };
         identity.store(&dir).await?;
         Starts::record(&dir, identity.epoch, reader.next.sequence).await?;
@@ -87,7 +85,7 @@ impl Wal {
         let wal = Rc::new(Wal {
             dir,
             options,
-            identity,
+            identity: Cell::new(identity),
             begin: reader.next,
             state: RefCell::new(state),
             writing: Cell::new(false),
@@ -136,7 +134,7 @@ impl Wal {
     /// From the start of this epoch on, only this epoch's frames are valid; older ones are remnants
     /// of a torn write. Every earlier frame was validated when the stream was recovered.
     pub fn replay_point(&self, position: WalPosition) -> ReplayPoint {
-        let epoch_min = if position >= self.begin { self.identity.epoch } else { 0 };
+        let epoch_min = if position >= self.begin { self.identity.get().epoch } else { 0 };
         ReplayPoint { position, epoch_min }
     }
 
@@ -150,31 +148,44 @@ impl Wal {
         if let Some(error) = &state.failed {
             return Err(error.clone());
         }
-        let bytes = payload.frame_bytes() as u64;
+        let (identity, is_small) = (self.identity.get(), payload.is_small());
+        let is_packed = is_small && identity.is_packed;
+        let unit = if is_packed { HEADER_BYTES } else { FRAME_ALIGNMENT };
+        let bytes = (HEADER_BYTES + payload.len()).next_multiple_of(unit);
         let file_before = state.pool.number;
-        let (file, offset) = state.pool.place(bytes);
-        if file != file_before {
+        let (position, chunk) = state.place(bytes as u64, is_packed);
+        if position.file != file_before {
             self.supply.wake();
         }
-        let position = WalPosition { sequence: state.next_sequence, file, offset };
-        state.next_sequence += 1;
-        let chunk = state.chunk_for(position, bytes);
         let checksum = payload.checksum();
         let header = FrameHeader {
-            stream: self.identity.stream,
-            epoch: self.identity.epoch,
+            stream: identity.stream,
+            epoch: identity.epoch,
             position,
-            write_first: chunk.first_sequence,
+            write_first: chunk.begin.sequence,
             payload_bytes: payload.len() as u32,
             payload_checksum: checksum,
             tag,
         };
-        let (frame, payload) = payload.finish(&header);
-        chunk.frames.push(frame.clone());
-        chunk.bytes += bytes;
-        chunk.end = header.end();
-        self.staging.sealed(position, frame.slice(..HEADER_BYTES + payload.len()));
-        Ok(SealedFrame { position, payload, checksum, frame })
+        let (mut frame, payload) = payload.finish(&header);
+        match is_small {
+            true => chunk.copy(&frame, bytes),
+            false => chunk.share(frame.clone()),
+        }
+        frame.truncate(HEADER_BYTES + payload.len());
+        self.staging.sealed(position, frame);
+        Ok(SealedFrame { position, payload, checksum, bytes })
+    }
+
+    /// From now on, and after restarts, the small frames of a write share pages. Builds that do not
+    /// know this format reject the stream.
+    pub async fn pack_frames(&self) -> Result<(), WalError> {
+        let packed = StreamIdentity { is_packed: true, ..self.identity.get() };
+        if self.identity.get() != packed {
+            packed.store(&self.dir).await?;
+            self.identity.set(packed);
+        }
+        Ok(())
     }
 
     /// Announces that clients wait for small frames. From the next write on, the other work on the
@@ -230,7 +241,7 @@ impl Wal {
     }
 
     async fn write_first_chunk(&self, load: ShardLoad) -> Result<(), WalError> {
-        let file_number = self.state.borrow().queue.front().map(|chunk| chunk.file);
+        let file_number = self.state.borrow().queue.front().map(|chunk| chunk.begin.file);
         let Some(file_number) = file_number else {
             return Ok(());
         };
@@ -245,16 +256,17 @@ impl Wal {
         if self.expects_small_commits.take() {
             handle.expect_small_commits();
         }
-        let frames = chunk.frames.len() as u64;
+        let (begin, end, bytes) = (chunk.begin, chunk.end(), chunk.bytes());
+        let (offset, buffers) = (begin.offset, chunk.into_buffers());
         let began = Instant::now();
         let written = match load {
             _ if Mutant::WalWriteNotAwaited.is_on() => {
-                let write = async move { handle.write_durable(chunk.offset, chunk.frames).await };
+                let write = async move { handle.write_durable(offset, buffers).await };
                 task::spawn(task::Class::Latency, write).detach();
                 Ok(())
             }
-            ShardLoad::Idle => handle.write_durable_alone(chunk.offset, chunk.frames).await,
-            ShardLoad::Busy => handle.write_durable(chunk.offset, chunk.frames).await,
+            ShardLoad::Idle => handle.write_durable_alone(offset, buffers).await,
+            ShardLoad::Busy => handle.write_durable(offset, buffers).await,
         };
         let took = began.elapsed();
         self.longest_write.update(|longest| longest.max(took));
@@ -265,21 +277,20 @@ impl Wal {
             && !Mutant::WalErrorIgnored.is_on()
         {
             let message = error.to_string();
-            let offset = chunk.offset;
             return Err(self.fail(WalError::Failed { file: file.path, offset, message }));
         }
         let mut state = self.state.borrow_mut();
         assert!(
-            state.durable.sequence == chunk.first_sequence,
+            state.durable.sequence == begin.sequence,
             "wrote from frame {} but the stream is durable up to {}",
-            chunk.first_sequence,
+            begin.sequence,
             state.durable.sequence
         );
-        state.durable = chunk.end;
-        self.staging.write_completed(chunk.first_sequence);
+        state.durable = end;
+        self.staging.write_completed(begin.sequence);
         state.stats.writes += 1;
-        state.stats.frames += frames;
-        state.stats.written_bytes += chunk.bytes;
+        state.stats.frames += end.sequence - begin.sequence;
+        state.stats.written_bytes += bytes;
         Ok(())
     }
 
@@ -290,7 +301,7 @@ impl Wal {
 
     /// Bytes that wait for [`Wal::write_queued`]; the caller bounds them.
     pub fn queued_bytes(&self) -> u64 {
-        self.state.borrow().queue.iter().map(|chunk| chunk.bytes).sum()
+        self.state.borrow().queue.iter().map(Chunk::bytes).sum()
     }
 
     /// Everything before this position is durable.

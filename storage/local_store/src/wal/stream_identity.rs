@@ -13,6 +13,8 @@ use super::WalError;
 const FILE_NAME: &str = "stream";
 const MAGIC: [u8; 4] = *b"MRWI";
 const VERSION: u32 = 1;
+/// A reader that knows no packed frames would take the first for a torn tail, so it must stop here.
+const PACKED_VERSION: u32 = 2;
 const ENCODED_BYTES: usize = 28;
 
 /// The id of a stream and the epoch of its latest start.
@@ -20,6 +22,8 @@ const ENCODED_BYTES: usize = 28;
 pub(crate) struct StreamIdentity {
     pub stream: u64,
     pub epoch: u64,
+    /// The small frames of a write may share pages.
+    pub is_packed: bool,
 }
 
 impl StreamIdentity {
@@ -42,7 +46,8 @@ impl StreamIdentity {
     fn encode(&self) -> [u8; ENCODED_BYTES] {
         let mut out = [0; ENCODED_BYTES];
         out[0..4].copy_from_slice(&MAGIC);
-        out[4..8].copy_from_slice(&VERSION.to_le_bytes());
+        let version = if self.is_packed { PACKED_VERSION } else { VERSION };
+        out[4..8].copy_from_slice(&version.to_le_bytes());
         out[8..16].copy_from_slice(&self.stream.to_le_bytes());
         out[16..24].copy_from_slice(&self.epoch.to_le_bytes());
         let checksum = crc32c::crc32c(&out[..24]);
@@ -62,10 +67,11 @@ impl StreamIdentity {
         if u32_at(24) != crc32c::crc32c(&bytes[..24]) {
             return Err(WalError::BadIdentity { file, reason: "wrong checksum" });
         }
-        if u32_at(4) != VERSION {
+        let is_packed = u32_at(4) == PACKED_VERSION;
+        if u32_at(4) != VERSION && !is_packed {
             return Err(WalError::BadIdentity { file, reason: "unknown version" });
         }
-        Ok(StreamIdentity { stream: u64_at(8), epoch: u64_at(16) })
+        Ok(StreamIdentity { stream: u64_at(8), epoch: u64_at(16), is_packed })
     }
 }
 
@@ -75,8 +81,10 @@ mod tests {
 
     #[test]
     fn an_identity_round_trips_and_corruption_is_rejected() {
-        let identity = StreamIdentity { stream: 42, epoch: 7 };
+        let identity = StreamIdentity { stream: 42, epoch: 7, is_packed: true };
         let bytes = identity.encode();
+        assert_eq!(bytes[..9], *b"MRWI\x02\0\0\0\x2a");
+        assert_eq!(StreamIdentity { is_packed: false, ..identity }.encode()[4], 1);
         assert_eq!(StreamIdentity::decode(&bytes, PathBuf::new()).unwrap(), identity);
         assert!(StreamIdentity::decode(&bytes[1..], PathBuf::new()).is_err());
         for bit in 0..bytes.len() * 8 {

@@ -1,0 +1,49 @@
+//! A group's frames between their sealing and the end of their write.
+
+use local_store::wal::{FrameBuilder, FrameTag, SealedFrame, WalError, WalPosition};
+use raft::eraftpb::Message;
+
+use crate::FrameLog;
+use crate::group_state::HardState;
+
+/// Frames of one group that were sealed together, and the actions that wait for their durability.
+pub(crate) struct Unwritten {
+    /// The position of the last frame.
+    pub position: WalPosition,
+    pub bytes: usize,
+    pub frames: usize,
+    pub hard_state: Option<HardState>,
+    /// Index and term of the last entry among them.
+    pub last_entry: Option<(u64, u64)>,
+    /// To be sent once the frames are durable.
+    pub messages: Vec<Message>,
+}
+
+impl Unwritten {
+    pub fn at(position: WalPosition, bytes: usize) -> Unwritten {
+        Unwritten {
+            position,
+            bytes,
+            frames: 1,
+            hard_state: None,
+            last_entry: None,
+            messages: Vec::new(),
+        }
+    }
+
+    pub fn add(&mut self, position: WalPosition, bytes: usize) {
+        self.position = position;
+        self.bytes += bytes;
+        self.frames += 1;
+    }
+}
+
+/// Seals a frame with a copy of `payload`.
+pub(crate) fn seal_rewrite<W: FrameLog>(
+    wal: &W,
+    tag: FrameTag,
+    payload: &[u8],
+    checksum: Option<u32>,
+) -> Result<SealedFrame, WalError> {
+    wal.seal(FrameBuilder::copy_of(payload, checksum), tag)
+}
