@@ -18,9 +18,7 @@ impl SideCpus {
             return SideCpus::default();
         };
         let allowed: Vec<usize> = (0..CpuSet::MAX_CPU).filter(|cpu| set.is_set(*cpu)).collect();
-        let taken = Pinning::Always.cpus(node.metrics.shards.len(), &allowed);
-        let is_left = |cpu: &usize| !taken.is_empty() && !taken.contains(cpu);
-        SideCpus(allowed.into_iter().filter(is_left).collect())
+        SideCpus(Pinning::Always.spare_cpus(node.metrics.shards.len(), &allowed))
     }
 
     /// The number of threads that can run at once.

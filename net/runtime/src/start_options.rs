@@ -88,11 +88,23 @@ impl Pinning {
         };
         if pins { allowed[..shards].to_vec() } else { Vec::new() }
     }
+
+    /// The CPUs of `allowed` that pinned shards leave; empty if the shards are not pinned.
+    pub fn spare_cpus(self, shards: usize, allowed: &[usize]) -> Vec<usize> {
+        if self.cpus(shards, allowed).is_empty() { Vec::new() } else { allowed[shards..].to_vec() }
+    }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_pinned_shards_leave_spare_cpus() {
+        assert_eq!(Pinning::Always.spare_cpus(2, &[1, 3, 5, 7]), [5, 7]);
+        assert!(Pinning::Always.spare_cpus(3, &[1, 3]).is_empty());
+        assert!(Pinning::IfCpusFilled.spare_cpus(1, &[1, 3]).is_empty());
+    }
 
     #[test]
     fn shards_are_pinned_by_default_only_when_they_fill_the_cpu_set() {

@@ -19,6 +19,12 @@ impl Instant {
         Instant(world::time::now_ns())
     }
 
+    /// A time within the running task's current poll, without reading the clock. It suits expiry
+    /// and rates, but not measurements: it may be earlier than a previous [`Instant::now`].
+    pub fn recent() -> Instant {
+        Instant(world::time::recent_ns())
+    }
+
     /// Nanoseconds since an arbitrary origin that is fixed for the life of the process.
     pub const fn as_nanos(self) -> u64 {
         self.0

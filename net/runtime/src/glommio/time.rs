@@ -8,6 +8,8 @@ pub fn now_ns() -> u64 {
     ts.tv_sec as u64 * 1_000_000_000 + ts.tv_nsec as u64
 }
 
+pub use now_ns as recent_ns;
+
 /// CLOCK_REALTIME.
 pub fn wall_clock_ms() -> i64 {
     let ts = read_clock(libc::CLOCK_REALTIME);

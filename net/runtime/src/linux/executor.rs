@@ -1,4 +1,4 @@
-//! The executor of a shard: tasks, run queues, timers, parking.
+//! The executor of a shard: tasks, run queues, parking.
 //!
 //! A wake-up from the shard's own thread pushes to its run queue. From another thread it pushes to
 //! a lock-free queue and, if the shard's `parked` flag is set, writes to its eventfd. The shard
@@ -7,7 +7,6 @@
 //! it is polled, so a wake-up during the poll queues it again.
 
 use std::cell::{Cell, RefCell};
-use std::collections::BTreeMap;
 use std::future::Future;
 use std::io;
 use std::os::fd::{AsRawFd, FromRawFd, OwnedFd};
@@ -16,6 +15,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering, fence};
 use std::task::{Context, Poll, Wake, Waker};
 
+use super::limits::HELPER_CPUS;
 use super::queue::Queue;
 use super::reactor::{Poller, Reactor};
 use super::realtime::Realtime;
@@ -24,6 +24,7 @@ use super::shard::Shard;
 use super::shared_streams::SharedStreams;
 use super::stall_detector::StallDetector;
 use super::time::now_ns;
+use super::timers::Timers;
 use crate::load::{ACTIVITY, Load};
 use crate::shards::{self, Options};
 use crate::task::Class;
@@ -45,8 +46,7 @@ pub(super) struct Executor {
     ready: RefCell<RunQueues<Arc<Header>>>,
     running: Cell<Option<Running>>,
     cancelled: RefCell<Vec<Arc<Header>>>,
-    timers: RefCell<BTreeMap<(u64, u64), Waker>>,
-    timer_number: Cell<u64>,
+    pub timers: Timers,
     remote: Arc<Remote>,
     /// The watch on the eventfd of `remote`.
     wakeups: RefCell<Poller>,
@@ -151,8 +151,7 @@ impl Executor {
             ready: RefCell::default(),
             running: Cell::new(None),
             cancelled: RefCell::default(),
-            timers: RefCell::default(),
-            timer_number: Cell::new(0),
+            timers: Timers::default(),
             wakeups: RefCell::new(reactor.watch(eventfd.as_raw_fd())?),
             remote: Arc::new(Remote {
                 woken: Queue::new(),
@@ -234,16 +233,9 @@ impl Executor {
         self.running.get().map(|running| running.class)
     }
 
-    pub fn add_timer(&self, deadline: u64, waker: Waker) -> (u64, u64) {
-        self.timer_number.set(self.timer_number.get() + 1);
-        let key = (deadline, self.timer_number.get());
-        self.timers.borrow_mut().insert(key, waker);
-        key
-    }
-
-    pub fn remove_timer(&self, key: (u64, u64)) {
-        let waker = self.timers.borrow_mut().remove(&key);
-        drop(waker);
+    /// When the running task's poll began, if one is running.
+    pub fn poll_began_ns(&self) -> Option<u64> {
+        self.running.get().map(|_| self.polled_since.get())
     }
 
     /// Whether the running task should yield: its time slice is over, or it has had its minimum
@@ -267,7 +259,7 @@ impl Executor {
             let ready = self.ready.borrow().len();
             self.load.ready_tasks.store(ready as u64, Ordering::Relaxed);
             self.run_tasks(reactor);
-            self.fire_timers();
+            self.timers.fire(self.polled_since.get());
             self.take_remote();
             reactor.collect();
             self.shared_streams.wake_due();
@@ -381,23 +373,6 @@ impl Executor {
         }
     }
 
-    fn fire_timers(&self) {
-        if self.timers.borrow().is_empty() {
-            return;
-        }
-        let now = now_ns();
-        loop {
-            let due = {
-                let mut timers = self.timers.borrow_mut();
-                match timers.first_entry() {
-                    Some(first) if first.key().0 <= now => first.remove(),
-                    _ => return,
-                }
-            };
-            due.wake();
-        }
-    }
-
     fn take_remote(&self) {
         for header in self.remote.woken.take() {
             self.queue(header);
@@ -415,8 +390,7 @@ impl Executor {
         let mut now = now_ns();
         self.stalls.borrow_mut().end_stretch(now, REACTOR_ACTIVITY);
         if self.spin_ns > 0 {
-            let (began, has_work) = (now, self.spin(reactor));
-            now = now_ns();
+            let (began, has_work) = (now, self.spin(reactor, &mut now));
             self.load.spin_ns.fetch_add(now - began, Ordering::Relaxed);
             self.stalls.borrow_mut().spun(now - began);
             self.stalls.borrow_mut().resume(now);
@@ -428,9 +402,7 @@ impl Executor {
         fence(Ordering::SeqCst);
         if self.remote.woken.is_empty() && !self.has_ready() && self.shared_streams.prepare_sleep()
         {
-            let next = self.timers.borrow().keys().next().map(|key| key.0);
-            let wait = next.map_or(SLEEP_MAX_NS, |at| at.saturating_sub(now));
-            reactor.wait(wait.clamp(1, SLEEP_MAX_NS));
+            reactor.wait(self.timers.next_ns().saturating_sub(now).clamp(1, SLEEP_MAX_NS));
             let woke = now_ns();
             self.stalls.borrow_mut().resume(woke);
             self.realtime.parked(now, woke);
@@ -439,24 +411,28 @@ impl Executor {
         self.shared_streams.end_sleep();
     }
 
-    /// Spins until an event arrives (true) or the spin time is over. Does not spin while the
-    /// shard's commit thread is busy, because that thread may need this CPU.
-    fn spin(&self, reactor: &Reactor) -> bool {
-        if Shard::with(|shard| shard.is_some_and(|shard| shard.threads.commit.is_busy())) {
+    /// Spins until an event arrives (true) or the spin time is over, and keeps `now` current.
+    fn spin(&self, reactor: &Reactor, now: &mut u64) -> bool {
+        let is_committing = Shard::with(|it| it.is_some_and(|it| it.threads.commit.is_busy()));
+        // In the real-time class, the shard would starve the kernel threads that end the write.
+        if is_committing && self.realtime.is_raised() {
             return false;
         }
-        let mut now = now_ns();
-        let next = self.timers.borrow().keys().next().map_or(u64::MAX, |key| key.0);
-        let end = next.min(now + self.spin_ns);
-        while now < end {
+        let shares_cpu = is_committing && HELPER_CPUS.with_borrow(Vec::is_empty);
+        let next = self.timers.next_ns();
+        let end = next.min(*now + self.spin_ns);
+        while *now < end {
             self.shared_streams.wake_due();
             if self.has_ready() || reactor.poll() || self.has_events(reactor) {
                 return true;
             }
             // Spinning in the real-time class would starve the kernel's threads on this CPU.
-            self.realtime.ran(now);
-            std::hint::spin_loop();
-            now = now_ns();
+            self.realtime.ran(*now);
+            match shares_cpu {
+                true => std::thread::yield_now(),
+                false => std::hint::spin_loop(),
+            }
+            *now = now_ns();
         }
         next <= end
     }
@@ -477,8 +453,8 @@ impl Executor {
                 crate::embedding::contain(|| drop(task));
             }
         }
-        let queues = (self.ready.take(), self.timers.take());
-        drop(queues);
+        drop(self.ready.take());
+        self.timers.clear();
         self.remote.is_closed.store(true, Ordering::Relaxed);
         fence(Ordering::SeqCst);
         drop(self.remote.woken.take());

@@ -48,7 +48,11 @@ where
     Fut: Future<Output = ()> + 'static,
 {
     let mut cpu_latency = LatencyBound::new(opts)?;
-    let cpus = opts.pin.cpus(opts.count, &limits::allowed_cpus().unwrap_or_default());
+    let allowed = limits::allowed_cpus().unwrap_or_default();
+    let cpus = opts.pin.cpus(opts.count, &allowed);
+    // A shard that sleeps leaves its own CPU to its helpers, which is the quickest to wake.
+    let spare =
+        if opts.spin.is_zero() { Vec::new() } else { opts.pin.spare_cpus(opts.count, &allowed) };
     let (report, reports) = mpsc::channel();
     let (mut threads, mut signals) = (Vec::new(), Vec::new());
     let mut started = Ok(());
@@ -59,9 +63,10 @@ where
         let (go, wait) = mpsc::channel::<()>();
         let name = format!("{}-{index}", opts.name);
         let (opts, prepare) = (opts.clone(), prepare.clone());
-        let (main, report) = (main.clone(), report.clone());
+        let (main, report, spare) = (main.clone(), report.clone(), spare.clone());
         let spawned = embedding::spawn_thread(name, move || {
             let _abort = AbortOnPanic;
+            limits::HELPER_CPUS.set(spare);
             let prepared = embedding::contain(|| prepare(&opts, setup));
             let shard = match prepared.unwrap_or_else(|| Err(shard_error(id, "it panicked"))) {
                 Ok(shard) => shard,

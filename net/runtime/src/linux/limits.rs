@@ -1,5 +1,6 @@
 //! Resource limits and CPU affinity of the process.
 
+use std::cell::RefCell;
 use std::io;
 
 use crate::shards::StartError;
@@ -44,15 +45,24 @@ fn get_limit(resource: libc::__rlimit_resource_t) -> libc::rlimit {
     limit
 }
 
-/// Binds this thread to a CPU.
-#[cfg(not(feature = "glommio"))]
-pub(super) fn pin(cpu: usize) -> io::Result<()> {
-    // SAFETY: an all-zero cpu_set_t is valid, and `cpu` was found in one.
-    let set = unsafe {
+thread_local! {
+    /// The CPUs for the threads that this shard starts. Without any, they inherit the shard's.
+    pub(super) static HELPER_CPUS: RefCell<Vec<usize>> = const { RefCell::new(Vec::new()) };
+}
+
+/// The set of some of the [`allowed_cpus`].
+pub(super) fn cpu_set(cpus: &[usize]) -> libc::cpu_set_t {
+    // SAFETY: an all-zero cpu_set_t is valid, and the CPUs were found in one.
+    unsafe {
         let mut set: libc::cpu_set_t = std::mem::zeroed();
-        libc::CPU_SET(cpu, &mut set);
+        cpus.iter().for_each(|cpu| libc::CPU_SET(*cpu, &mut set));
         set
-    };
+    }
+}
+
+/// Binds this thread to some CPUs.
+pub(super) fn pin(cpus: &[usize]) -> io::Result<()> {
+    let set = cpu_set(cpus);
     // SAFETY: `set` is valid for reading its size.
     if unsafe { libc::sched_setaffinity(0, size_of_val(&set), &set) } != 0 {
         return Err(io::Error::last_os_error());

@@ -45,4 +45,5 @@ mod shard;
 mod shared_streams;
 mod stall_detector;
 mod syscalls;
+mod timers;
 mod watch;

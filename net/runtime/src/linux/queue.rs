@@ -160,7 +160,15 @@ pub(super) fn start_worker<T: Send + 'static>(
         is_disconnected: AtomicBool::new(false),
     });
     let receiver = Receiver { channel: Arc::clone(&channel), taken: Taken::default() };
-    let thread = embedding::spawn_thread(name.to_owned(), move || work(receiver))?;
+    let cpus = super::limits::HELPER_CPUS.with_borrow(Vec::clone);
+    let thread = embedding::spawn_thread(name.to_owned(), move || {
+        if !cpus.is_empty()
+            && let Err(error) = super::limits::pin(&cpus)
+        {
+            tracing::warn!(%error, "failed to move a helper thread off its shard's CPU");
+        }
+        work(receiver);
+    })?;
     let worker = thread.thread().clone();
     if let Some(embedding) = Embedding::current() {
         let spare = Sender { channel: Arc::clone(&channel), worker: worker.clone() };

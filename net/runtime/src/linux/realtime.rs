@@ -79,6 +79,11 @@ impl Realtime {
         if self.is_light() { self.priority } else { 0 }
     }
 
+    /// Whether the thread is in the real-time class now.
+    pub fn is_raised(&self) -> bool {
+        self.raised.get()
+    }
+
     /// Records that the thread was parked from `since_ns` to `now_ns`.
     pub fn parked(&self, since_ns: u64, now_ns: u64) {
         if now_ns - since_ns >= SLEEP_NS {

@@ -70,7 +70,7 @@ fn prepare(
     let id = setup.id;
     // The CPU set may have changed since it was read.
     if let Some(cpu) = setup.cpu
-        && let Err(error) = limits::pin(cpu)
+        && let Err(error) = limits::pin(&[cpu])
     {
         tracing::warn!(%error, "failed to pin shard {id} to CPU {cpu}; it runs unpinned");
     }

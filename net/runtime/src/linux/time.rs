@@ -5,11 +5,16 @@ use std::pin::Pin;
 use std::task::{Context, Poll};
 
 use super::shard::Shard;
+use super::timers::TimerKey;
 
 /// CLOCK_MONOTONIC.
 pub fn now_ns() -> u64 {
     let ts = read_clock(libc::CLOCK_MONOTONIC);
     ts.tv_sec as u64 * 1_000_000_000 + ts.tv_nsec as u64
+}
+
+pub fn recent_ns() -> u64 {
+    Shard::with(|shard| shard?.executor.poll_began_ns()).unwrap_or_else(now_ns)
 }
 
 /// CLOCK_REALTIME.
@@ -31,7 +36,7 @@ pub fn sleep_until(deadline_ns: u64) -> impl Future<Output = ()> {
 
 struct Sleep {
     deadline_ns: u64,
-    key: Option<(u64, u64)>,
+    key: Option<TimerKey>,
 }
 
 impl Sleep {
@@ -39,7 +44,7 @@ impl Sleep {
         if let Some(key) = self.key.take() {
             Shard::with(|shard| {
                 if let Some(shard) = shard {
-                    shard.executor.remove_timer(key);
+                    shard.executor.timers.remove(key);
                 }
             });
         }
@@ -49,11 +54,14 @@ impl Sleep {
 impl Future for Sleep {
     type Output = ();
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<()> {
+        if self.key.is_some_and(|key| Shard::current().executor.timers.will_wake(key, cx.waker())) {
+            return Poll::Pending;
+        }
         self.forget();
         if now_ns() >= self.deadline_ns {
             return Poll::Ready(());
         }
-        let key = Shard::current().executor.add_timer(self.deadline_ns, cx.waker().clone());
+        let key = Shard::current().executor.timers.add(self.deadline_ns, cx.waker().clone());
         self.key = Some(key);
         Poll::Pending
     }

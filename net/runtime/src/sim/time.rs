@@ -61,6 +61,8 @@ pub fn now_ns() -> u64 {
     clock_rate(&kernel).map_or(now, |clock_rate| clock_rate.local(now))
 }
 
+pub use now_ns as recent_ns;
+
 pub fn wall_clock_ms() -> i64 {
     let kernel = Kernel::current();
     let node = kernel.location().node;
