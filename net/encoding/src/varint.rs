@@ -118,10 +118,48 @@ pub fn write_i64(out: &mut Vec<u8>, v: i64) {
     write_u64(zigzag(v), |byte| out.push(byte));
 }
 
+/// Writes `v` in its shortest zig-zag form at `at`, and returns the position after it.
+///
+/// # Panics
+/// If `buf` ends earlier.
+#[inline(always)]
+pub fn put_i64(buf: &mut [u8], at: usize, v: i64) -> usize {
+    match zigzag(v) {
+        v @ ..0x80 => {
+            buf[at] = v as u8;
+            at + 1
+        }
+        v @ ..0x4000 => {
+            (buf[at], buf[at + 1]) = (v as u8 | 0x80, (v >> 7) as u8);
+            at + 2
+        }
+        // The bound lets the compiler drop the caller's later index checks.
+        v => at + put_long(&mut buf[at..], v).min(VARLONG_BYTES_MAX),
+    }
+}
+
+#[cold]
+fn put_long(buf: &mut [u8], v: u64) -> usize {
+    let mut at = 0;
+    write_u64(v, |byte| {
+        buf[at] = byte;
+        at += 1;
+    });
+    at
+}
+
 /// Bytes that [`write_u64`] writes for `v`.
 #[inline]
 pub fn len_u64(v: u64) -> usize {
-    (70 - v.leading_zeros() as usize) / 7 + usize::from(v == 0)
+    match v {
+        ..0x80 => 1,
+        0x80..0x4000 => 2,
+        _ => {
+            // Without the hint the bit scan, which is slow on AMD, runs for every value.
+            std::hint::cold_path();
+            v.ilog2() as usize / 7 + 1
+        }
+    }
 }
 
 /// Bytes that [`write_i32`] appends for `v`.
@@ -171,6 +209,17 @@ mod tests {
         }
         assert_eq!(len_i32(i32::MIN), 5);
         assert_eq!(len_i64(i64::MIN), 10);
+    }
+
+    #[test]
+    fn both_writers_and_the_length_agree_around_every_power_of_two() {
+        let powers = (0..64).map(|bit| 1_i64 << bit);
+        for v in powers.flat_map(|it| [it, it.wrapping_sub(1), it.wrapping_neg(), !it]) {
+            let (mut appended, mut buf) = (vec![0], [0; 1 + VARLONG_BYTES_MAX]);
+            write_i64(&mut appended, v);
+            let end = put_i64(&mut buf, 1, v);
+            assert_eq!((&buf[..end], end), (&appended[..], 1 + len_i64(v)), "{v}");
+        }
     }
 
     #[test]

@@ -5,11 +5,14 @@
 //! [`BatchBuilder::finish`] fills in the header and the checksum. Compression replaces the record
 //! bytes at the end.
 
-use encoding::varint::{VARINT_BYTES_MAX, len_i32, len_i64, write_i32, write_i64};
+use encoding::varint::{VARLONG_BYTES_MAX, len_i32, len_i64, put_i64, write_i32};
 
 use crate::codec::{Codec, CodecError, Compressor};
 use crate::header::{Attributes, TimestampType};
 use crate::layout;
+
+/// Room for a record's attributes and the five integers before its value.
+const PREFIX_BYTES_MAX: usize = 1 + 5 * VARLONG_BYTES_MAX;
 
 /// Producer identity of a batch; the default is "none".
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -151,11 +154,8 @@ impl BatchBuilder {
         value: Option<&[u8]>,
         headers: &[HeaderPair<'_>],
     ) -> usize {
-        let delta = timestamp.wrapping_sub(self.base_timestamp.unwrap_or(timestamp));
-        let body = body_len(delta, self.last_offset_delta + 1, key, value)
-            + len_i32(headers.len() as i32)
-            + headers_len(headers);
-        len_i32(body as i32) + body
+        let (offset_delta, value_len) = (self.last_offset_delta + 1, value.map(<[u8]>::len));
+        self.measure(offset_delta, timestamp, key, value_len, headers_len(headers)).size()
     }
 
     /// Appends a record at the next offset; the first record's timestamp becomes the base.
@@ -180,14 +180,24 @@ impl BatchBuilder {
         value: Option<&[u8]>,
         headers: &[HeaderPair<'_>],
     ) -> Result<(), BuildError> {
-        let headers_len = len_i32(headers.len() as i32) + headers_len(headers);
-        self.start_record(offset_delta, timestamp, key, value, headers_len)?;
-        write_i32(&mut self.out, headers.len() as i32);
-        for (k, v) in headers {
-            write_bytes(&mut self.out, Some(k));
-            write_bytes(&mut self.out, *v);
-        }
-        Ok(())
+        let value_len = value.map(<[u8]>::len);
+        let record = self.measure(offset_delta, timestamp, key, value_len, headers_len(headers));
+        NextRecord { builder: self, record, headers }.push(value.unwrap_or_default())
+    }
+
+    /// Measures the record at the next offset, so that the caller can check its size and then
+    /// append it. A `value_len` of `None` is a null value.
+    #[inline(always)]
+    pub fn next_record<'a>(
+        &'a mut self,
+        timestamp: i64,
+        key: Option<&'a [u8]>,
+        value_len: Option<usize>,
+        headers: &'a [HeaderPair<'a>],
+    ) -> NextRecord<'a> {
+        let offset_delta = self.last_offset_delta + 1;
+        let record = self.measure(offset_delta, timestamp, key, value_len, headers_len(headers));
+        NextRecord { builder: self, record, headers }
     }
 
     /// Appends a record whose headers are already in wire form.
@@ -201,34 +211,65 @@ impl BatchBuilder {
     ) -> Result<(), BuildError> {
         let count = headers.len() as i32;
         let headers_len = len_i32(count) + headers.bytes().len();
-        self.start_record(offset_delta, timestamp, key, value, headers_len)?;
+        let value_len = value.map(<[u8]>::len);
+        let record = self.measure(offset_delta, timestamp, key, value_len, headers_len);
+        self.start_record(record, |out| out.extend_from_slice(value.unwrap_or_default()))?;
         write_i32(&mut self.out, count);
         self.out.extend_from_slice(headers.bytes());
         Ok(())
     }
 
-    fn start_record(
-        &mut self,
+    #[inline(always)]
+    fn measure<'a>(
+        &self,
         offset_delta: i32,
         timestamp: i64,
-        key: Option<&[u8]>,
-        value: Option<&[u8]>,
+        key: Option<&'a [u8]>,
+        value_len: Option<usize>,
         headers_len: usize,
+    ) -> Measured<'a> {
+        let time_delta = timestamp.wrapping_sub(self.base_timestamp.unwrap_or(timestamp));
+        let payload = field_len(key.map(<[u8]>::len)) + field_len(value_len) + headers_len;
+        let body = 1 + len_i64(time_delta) + len_i32(offset_delta) + payload;
+        Measured { body, timestamp, time_delta, offset_delta, key, value_len }
+    }
+
+    /// Writes a record up to its headers.
+    #[inline(always)]
+    fn start_record(
+        &mut self,
+        record: Measured<'_>,
+        append_value: impl FnOnce(&mut Vec<u8>),
     ) -> Result<(), BuildError> {
-        let base = *self.base_timestamp.get_or_insert(timestamp);
-        let delta = timestamp.wrapping_sub(base);
-        let body = body_len(delta, offset_delta, key, value) + headers_len;
-        let bytes = self.out.len() + body;
+        let Measured { body, timestamp, time_delta, offset_delta, key, value_len } = record;
+        let (start, bytes) = (self.out.len(), self.out.len() + body);
         if bytes > i32::MAX as usize - layout::LOG_OVERHEAD || self.count == i32::MAX {
+            std::hint::cold_path();
             return Err(BuildError::TooLarge { bytes, records: self.count as usize + 1 });
         }
-        self.out.reserve(body + VARINT_BYTES_MAX);
-        write_i32(&mut self.out, body as i32);
-        self.out.push(0);
-        write_i64(&mut self.out, delta);
-        write_i32(&mut self.out, offset_delta);
-        write_bytes(&mut self.out, key);
-        write_bytes(&mut self.out, value);
+        let out = &mut self.out;
+        out.reserve(body + PREFIX_BYTES_MAX);
+        // Space of a fixed size takes one capacity check, instead of one for each byte.
+        out.extend_from_slice(&[0; PREFIX_BYTES_MAX]);
+        let prefix = &mut out[start..][..PREFIX_BYTES_MAX];
+        let attributes_at = put_i64(prefix, 0, body as i64);
+        let at = put_i64(prefix, attributes_at + 1, time_delta);
+        let at = put_i64(prefix, at, offset_delta.into());
+        let value_len = value_len.map_or(-1, |len| len as i64);
+        if let Some(key) = key {
+            let at = put_i64(prefix, at, key.len() as i64);
+            out.truncate(start + at);
+            out.extend_from_slice(key);
+            write_i32(out, value_len as i32);
+        } else {
+            let at = put_i64(prefix, at, -1);
+            let at = put_i64(prefix, at, value_len);
+            out.truncate(start + at);
+        }
+        let rollback = Rollback { out, start };
+        append_value(rollback.out);
+        std::mem::forget(rollback);
+        self.base_timestamp.get_or_insert(timestamp);
         self.max_timestamp = self.max_timestamp.max(timestamp);
         self.count += 1;
         self.last_offset_delta = offset_delta;
@@ -289,6 +330,85 @@ impl BatchBuilder {
     }
 }
 
+/// A measured record that is not yet in its batch.
+pub struct NextRecord<'a> {
+    builder: &'a mut BatchBuilder,
+    record: Measured<'a>,
+    headers: &'a [HeaderPair<'a>],
+}
+
+impl NextRecord<'_> {
+    /// Bytes that the record adds to the batch.
+    #[inline(always)]
+    pub fn size(&self) -> usize {
+        self.record.size()
+    }
+
+    /// Appends the record. `value` must have the measured length, or be empty for a null value.
+    ///
+    /// Errors: `TooLarge`, and the record is not added.
+    #[inline(always)]
+    pub fn push(self, value: &[u8]) -> Result<(), BuildError> {
+        assert!(value.len() == self.record.value_len.unwrap_or(0), "another value was measured");
+        self.append(|out| out.extend_from_slice(value))
+    }
+
+    /// Appends the record with a value of zeros, which `write` overwrites. If `write` panics, the
+    /// batch stays as it was.
+    ///
+    /// Errors: `TooLarge`, and the record is not added.
+    #[inline(always)]
+    pub fn push_in_place(self, write: impl FnOnce(&mut [u8])) -> Result<(), BuildError> {
+        let len = self.record.value_len.unwrap_or(0);
+        self.append(|out| {
+            let start = out.len();
+            out.extend(std::iter::repeat_n(0, len));
+            write(&mut out[start..]);
+        })
+    }
+
+    #[inline(always)]
+    fn append(self, append_value: impl FnOnce(&mut Vec<u8>)) -> Result<(), BuildError> {
+        self.builder.start_record(self.record, append_value)?;
+        match self.headers {
+            [] => self.builder.out.push(0),
+            headers => write_headers(&mut self.builder.out, headers),
+        }
+        Ok(())
+    }
+}
+
+/// The fields of a record before its value.
+struct Measured<'a> {
+    /// The size after the length field.
+    body: usize,
+    timestamp: i64,
+    time_delta: i64,
+    offset_delta: i32,
+    key: Option<&'a [u8]>,
+    value_len: Option<usize>,
+}
+
+impl Measured<'_> {
+    #[inline(always)]
+    fn size(&self) -> usize {
+        field_len(Some(self.body))
+    }
+}
+
+/// Removes an incomplete record during a panic.
+struct Rollback<'a> {
+    out: &'a mut Vec<u8>,
+    start: usize,
+}
+
+impl Drop for Rollback<'_> {
+    #[inline]
+    fn drop(&mut self) {
+        self.out.truncate(self.start);
+    }
+}
+
 struct Fields {
     base_offset: i64,
     leader_epoch: i32,
@@ -319,24 +439,26 @@ fn fill_header(out: &mut [u8], f: Fields) {
     out[layout::CRC..layout::ATTRIBUTES].copy_from_slice(&crc.to_be_bytes());
 }
 
-fn write_bytes(out: &mut Vec<u8>, bytes: Option<&[u8]>) {
-    match bytes {
-        None => write_i32(out, -1),
-        Some(b) => {
-            write_i32(out, b.len() as i32);
-            out.extend_from_slice(b);
-        }
+fn write_headers(out: &mut Vec<u8>, headers: &[HeaderPair<'_>]) {
+    write_i32(out, headers.len() as i32);
+    for field in headers.iter().flat_map(|(key, value)| [Some(*key), *value]) {
+        write_i32(out, field.map_or(-1, |bytes| bytes.len() as i32));
+        out.extend_from_slice(field.unwrap_or_default());
     }
 }
 
-fn bytes_len(bytes: Option<&[u8]>) -> usize {
-    bytes.map_or(1, |b| len_i32(b.len() as i32) + b.len())
+/// The size of `len` bytes, or of null, with the length field.
+#[inline(always)]
+fn field_len(len: Option<usize>) -> usize {
+    len.map_or(1, |len| len_i64(i64::from(len as u32)) + len)
 }
 
-fn body_len(delta: i64, offset_delta: i32, key: Option<&[u8]>, value: Option<&[u8]>) -> usize {
-    1 + len_i64(delta) + len_i32(offset_delta) + bytes_len(key) + bytes_len(value)
-}
-
+/// The size of the headers with their count.
+#[inline(always)]
 fn headers_len(headers: &[HeaderPair<'_>]) -> usize {
-    headers.iter().map(|(k, v)| bytes_len(Some(k)) + bytes_len(*v)).sum()
+    if headers.is_empty() {
+        return 1;
+    }
+    let len = |(k, v): &HeaderPair<'_>| field_len(Some(k.len())) + field_len(v.map(<[u8]>::len));
+    len_i32(headers.len() as i32) + headers.iter().map(len).sum::<usize>()
 }

@@ -28,7 +28,7 @@ pub use append::{
     AppendRules, BatchRejection, CompressedCheck, RECORD_ERRORS_MAX, RecordError, RecordErrorFault,
     RejectionKind, Scratch, Stored, Validated, validate_for_append, validate_form,
 };
-pub use builder::{BatchBuilder, BuildError, ProducerFields};
+pub use builder::{BatchBuilder, BuildError, NextRecord, ProducerFields};
 pub use checksum::{crc32c, crc32c_append, crc32c_combine};
 pub use codec::{Codec, CodecError, Compressor, Decompressor, Levels};
 pub use control::{ControlType, EndTxnMarker};
