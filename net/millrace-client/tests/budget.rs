@@ -115,3 +115,18 @@ fn a_request_is_not_late_while_it_is_being_written_and_the_next_is_encoded_after
     io.advance();
     assert!(io.output(connection).len() > 200_000);
 }
+
+#[test]
+fn a_partly_written_request_stays_in_its_place() {
+    let mut world = warm_for_both(options());
+    send_large(&mut world);
+    let mut io = world.session.io(world.now);
+    io.advance();
+    let Some(Action::Write(connection)) = io.next_action() else { panic!("nothing to write") };
+    let end = io.output(connection).as_ptr_range().end;
+    for _ in 0..20 {
+        io.wrote(connection, 10_000);
+        io.advance();
+        assert_eq!(io.output(connection).as_ptr_range().end, end);
+    }
+}

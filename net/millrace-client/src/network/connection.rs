@@ -139,6 +139,11 @@ impl Connection {
         &self.output[self.written..]
     }
 
+    /// Whether the output has `bytes_max`, or is partly written, so that more would move the rest.
+    pub fn has_backlog(&self, bytes_max: usize) -> bool {
+        self.written > 0 || self.output.len() >= bytes_max
+    }
+
     /// A response is not late while its request is being written.
     pub fn wrote(&mut self, bytes: usize, now: Duration) {
         let left = self.output().len();
@@ -150,8 +155,8 @@ impl Connection {
         self.sent_bytes += bytes as u64;
         if bytes == left && self.output.capacity() > OUTPUT_BYTES_KEPT {
             (self.output, self.written) = (Vec::new(), 0);
-        } else if self.written >= left - bytes {
-            self.output.drain(..self.written);
+        } else if bytes == left {
+            self.output.clear();
             self.written = 0;
         }
     }
@@ -166,6 +171,9 @@ impl Connection {
         body: impl FnOnce(&mut Vec<u8>, i16),
     ) {
         let (api_key, version) = (api.key as i16, self.versions.choose(api).unwrap_or(api.min));
+        if self.written >= self.output().len().max(1) {
+            self.output.drain(..std::mem::take(&mut self.written));
+        }
         let out = &mut self.output;
         let start = out.len();
         out.put_i32(0);

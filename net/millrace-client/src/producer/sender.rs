@@ -213,8 +213,8 @@ impl Sender {
                 && let Some(leader) = cx.leader(partition)
                 && let Some(connection) = cx.leader_connection(leader.broker, Lane::Produce)
             {
-                let unwritten = cx.network.get(connection).map_or(0, |it| it.output().len());
-                if unwritten >= cx.options.poll_bytes_max {
+                let bytes_max = cx.options.poll_bytes_max;
+                if cx.network.get(connection).is_some_and(|it| it.has_backlog(bytes_max)) {
                     self.awaits_writes = true;
                     continue;
                 }
