@@ -2,6 +2,7 @@
 
 mod allocations;
 mod bad_input;
+mod batches;
 mod budget;
 mod connection_setup;
 mod consuming;

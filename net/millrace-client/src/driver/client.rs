@@ -5,6 +5,7 @@ use std::os::fd::{AsFd, BorrowedFd};
 use std::time::{Duration, Instant, SystemTime};
 
 use super::sockets::Sockets;
+use crate::producer::WallTime;
 use crate::readiness::Readiness;
 use crate::{
     Address, Cluster, Consumer, Error, Event, Options, Producer, RequestId, Sasl, Session,
@@ -62,8 +63,11 @@ impl Client {
     /// [`Error::Io`] only if the operating system's poller fails. A broken connection is an event.
     #[inline]
     pub fn poll(&mut self) -> Result<(), Error> {
-        self.transmit();
-        self.receive(Duration::ZERO).map(drop)
+        let now = self.started.elapsed();
+        self.transmit(now);
+        let has_more = self.sockets.check(now).map_err(|error| Error::io(&error))?;
+        self.serve(now, has_more);
+        Ok(())
     }
 
     /// Like [`poll`](Self::poll), but first sleeps until something happens, or for `timeout`.
@@ -79,8 +83,8 @@ impl Client {
     }
 
     #[inline]
-    fn transmit(&mut self) {
-        let mut io = self.session.io(self.started.elapsed());
+    fn transmit(&mut self, now: Duration) {
+        let mut io = self.session.io(now);
         io.prepare();
         self.sockets.perform_actions(&mut io);
     }
@@ -91,7 +95,7 @@ impl Client {
     /// Call it right before each wait, and watch the descriptor level-triggered.
     pub fn prepare_wait(&mut self) -> Duration {
         let count = self.session.output_count();
-        self.transmit();
+        self.transmit(self.started.elapsed());
         let now = self.started.elapsed();
         match self.session.output_count() > count || !self.sockets.prepare_sleep() {
             true => Duration::ZERO,
@@ -103,7 +107,13 @@ impl Client {
     #[inline]
     pub(super) fn receive(&mut self, timeout: Duration) -> Result<bool, Error> {
         let has_more = self.sockets.wait(timeout).map_err(|error| Error::io(&error))?;
-        let mut io = self.session.io(self.started.elapsed());
+        self.serve(self.started.elapsed(), has_more);
+        Ok(has_more)
+    }
+
+    #[inline]
+    fn serve(&mut self, now: Duration, has_more: bool) {
+        let mut io = self.session.io(now);
         self.sockets.serve_ready(&mut io);
         if has_more {
             io.prepare()
@@ -112,7 +122,6 @@ impl Client {
         }
         self.sockets.perform_actions(&mut io);
         self.sockets.end_poll();
-        Ok(has_more)
     }
 
     /// Names a topic, whose metadata the client keeps up to date from now on. It does not wait.
@@ -226,7 +235,7 @@ impl Client {
         self.sockets.waker.clone()
     }
 
-    /// The producer. This reads the wall clock, for records without a timestamp.
+    /// The producer. Its first record without a timestamp reads the wall clock.
     #[inline]
     pub fn producer(&mut self) -> Producer<'_> {
         self.split().0
@@ -241,8 +250,8 @@ impl Client {
     /// The producer and the consumer at once, to send the bytes of a record that was read.
     #[inline]
     pub fn split(&mut self) -> (Producer<'_>, Consumer<'_>) {
-        let since_epoch = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default();
-        self.session.split(since_epoch.as_millis() as i64)
+        let read = || SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default().as_millis() as i64;
+        self.session.split_at(WallTime::Unread(read))
     }
 
     /// Takes the oldest event.

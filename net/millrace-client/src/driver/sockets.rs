@@ -6,7 +6,7 @@
 //! if all connections use shared memory.
 
 use std::io::{self, ErrorKind};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use mio::{Events, Poll, Token};
 
@@ -73,8 +73,8 @@ pub(super) struct Sockets {
     poll_bytes_max: usize,
     /// How often each slot has been dialed since it last received something.
     attempts: Vec<usize>,
-    /// When the poller was last asked.
-    polled: Instant,
+    /// When a client on shared memory next asks the poller.
+    poller_due_at: Duration,
     /// The brokers have been asked for wake-ups.
     is_asleep: bool,
 }
@@ -87,7 +87,6 @@ impl Sockets {
         let resolver = Resolver::new(waker.clone());
         let slots = Slots::new(options);
         let events = Events::with_capacity(EVENTS_MAX);
-        let (attempts, polled) = (Vec::new(), Instant::now());
         Ok(Sockets {
             poll,
             waker,
@@ -95,8 +94,8 @@ impl Sockets {
             slots,
             resolver,
             poll_bytes_max: options.poll_bytes_max,
-            attempts,
-            polled,
+            attempts: Vec::new(),
+            poller_due_at: Duration::ZERO,
             is_asleep: false,
         })
     }
@@ -147,19 +146,25 @@ impl Sockets {
             && self.slots.streams().flatten().all(Stream::prepare_sleep)
     }
 
+    /// Like [`Self::wait`] without a timeout, but usually skips the poller on shared memory.
+    #[inline]
+    pub fn check(&mut self, now: Duration) -> io::Result<bool> {
+        let uses_memory = |it: Option<&Stream>| it.and_then(Stream::is_memory_ready).is_some();
+        if !self.is_asleep && self.slots.streams().all(uses_memory) {
+            if now < self.poller_due_at {
+                self.resolver.yield_to_lookups();
+                self.events.clear();
+                return Ok(false);
+            }
+            self.poller_due_at = now + POLLER_INTERVAL;
+        }
+        self.wait(Duration::ZERO)
+    }
+
     /// Waits for readiness, and returns whether there may be more than was collected.
     #[inline]
     pub fn wait(&mut self, timeout: Duration) -> io::Result<bool> {
         self.resolver.yield_to_lookups();
-        let uses_memory = |it: Option<&Stream>| it.and_then(Stream::is_memory_ready).is_some();
-        if !self.is_asleep && self.slots.streams().all(uses_memory) {
-            let now = Instant::now();
-            if now < self.polled + POLLER_INTERVAL {
-                self.events.clear();
-                return Ok(false);
-            }
-            self.polled = now;
-        }
         let result = self.poll.poll(&mut self.events, Some(timeout));
         if std::mem::take(&mut self.is_asleep) {
             self.slots.streams().flatten().for_each(Stream::end_sleep);

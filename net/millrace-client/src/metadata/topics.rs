@@ -167,14 +167,18 @@ impl Metadata {
     }
 
     /// At least 1. Errors: `Invalid`, `MetadataPending`, `Broker`.
-    #[inline]
+    #[inline(always)]
     pub fn partition_count(&self, topic: Topic) -> Result<i32, Error> {
-        self.check(topic)?;
-        match &self.topics[topic.index()] {
-            TopicState { partitions, .. } if !partitions.is_empty() => Ok(partitions.len() as i32),
-            TopicState { error: Some(code), .. } => Err(code.error()),
-            TopicState { error: None, .. } => Err(Error::MetadataPending),
+        match self.topics.get(topic.index()) {
+            Some(state) if !state.partitions.is_empty() => Ok(state.partitions.len() as i32),
+            _ => Err(self.explain_missing_partitions(topic)),
         }
+    }
+
+    #[cold]
+    fn explain_missing_partitions(&self, topic: Topic) -> Error {
+        let reported = || self.topics[topic.index()].error.map(ErrorCode::error);
+        self.check(topic).err().or_else(reported).unwrap_or(Error::MetadataPending)
     }
 
     /// The error for a partition that was known and is gone.

@@ -3,11 +3,11 @@
 //! `active` lists exactly the partitions whose queues have batches.
 
 use std::collections::VecDeque;
+use std::hint::cold_path;
 
-use record::BatchBuilder;
-
-use super::batch::{BATCH_OVERHEAD_BYTES, Batch, BatchPool, TOKEN_BYTES};
+use super::batch::{Batch, BatchPool};
 use super::queue::Queue;
+use super::value::Value;
 use crate::metadata::Metadata;
 use crate::{
     Delivery, Error, Options, Outcome, Partitioner, ProducerRecord, Topic, TopicPartition,
@@ -44,7 +44,8 @@ impl Queues {
         &mut queues[index]
     }
 
-    /// For a partition that a response names.
+    /// `None` if the partition has had no record, or does not exist.
+    #[inline(always)]
     pub fn find(&mut self, partition: TopicPartition) -> Option<&mut Queue> {
         self.0.get_mut(partition.topic.index())?.queues.get_mut(partition.partition as usize)
     }
@@ -61,7 +62,6 @@ pub(super) struct Accumulator {
     partitioner: Partitioner,
     /// Whether a record has named a partition that the metadata lacks.
     pub doubts_metadata: bool,
-    batch_bytes_max: usize,
     record_bytes_max: usize,
     /// Keeps producers that start together from choosing the same partitions.
     first_sticky: i32,
@@ -81,7 +81,6 @@ impl Accumulator {
             failed_count: 0,
             partitioner: options.partitioner,
             doubts_metadata: false,
-            batch_bytes_max: options.batch_bytes_max,
             record_bytes_max: options.record_bytes_max,
             first_sticky: i32::from(seed as u16),
             finished: VecDeque::new(),
@@ -96,42 +95,62 @@ impl Accumulator {
         }
     }
 
-    #[inline]
+    #[inline(always)]
     pub fn append(
         &mut self,
         record: &ProducerRecord<'_>,
         timestamp_ms: i64,
+        value: impl Value,
         metadata: &Metadata,
     ) -> Result<TopicPartition, Error> {
         let count = metadata.partition_count(record.topic)?;
-        let (bytes, bytes_max) = (record.payload_bytes(), self.record_bytes_max);
-        if bytes > bytes_max {
-            return Err(Error::RecordTooLarge { bytes, bytes_max });
+        let bytes = record.key_and_headers_bytes().saturating_add(value.bytes().unwrap_or(0));
+        if bytes > self.record_bytes_max {
+            cold_path();
+            return Err(Error::RecordTooLarge { bytes, bytes_max: self.record_bytes_max });
         }
-        let mut partition = record.topic.partition(match (record.partition, record.key) {
+        let partition = record.topic.partition(match (record.partition, record.key) {
             (Some(partition), _) if (0..count).contains(&partition) => partition,
-            (Some(partition), _) => {
-                self.doubts_metadata |= partition >= count;
-                let problem = format_args!("{partition} is not below the topic's count of {count}");
-                return Err(Error::invalid("partition", problem));
-            }
+            (Some(partition), _) => return Err(self.on_unknown_partition(partition, count)),
             (None, Some(key)) => self.partitioner.partition(key, count),
             (None, None) => self.queues.topic(record.topic).sticky % count,
         });
-        if self.append_to_open_batch(partition, record, timestamp_ms)? {
-            return Ok(partition);
-        }
-        self.add_topic(record.topic);
-        if record.partition.is_none() && record.key.is_none() {
-            partition = self.next_sticky(record.topic, count, metadata);
-            if self.append_to_open_batch(partition, record, timestamp_ms)? {
-                return Ok(partition);
+        match self.append_to_open_batch(partition, record, timestamp_ms, value)? {
+            None => Ok(partition),
+            Some(value) => {
+                // With a copy for this call, the common case keeps the record in registers.
+                self.append_to_next_batch(partition, &{ *record }, timestamp_ms, value, metadata)
             }
         }
-        let bytes = self.pool.first_record_bytes(|empty| size(empty, record, timestamp_ms));
-        self.pool.reserve(BATCH_OVERHEAD_BYTES + bytes + TOKEN_BYTES)?;
-        let mut batch = self.pool.take();
-        push(&mut batch, record, timestamp_ms);
+    }
+
+    #[cold]
+    fn on_unknown_partition(&mut self, partition: i32, count: i32) -> Error {
+        self.doubts_metadata |= partition >= count;
+        let problem = format_args!("{partition} is not below the topic's count of {count}");
+        Error::invalid("partition", problem)
+    }
+
+    #[cold]
+    #[inline(never)]
+    fn append_to_next_batch(
+        &mut self,
+        mut partition: TopicPartition,
+        record: &ProducerRecord<'_>,
+        timestamp_ms: i64,
+        mut value: impl Value,
+        metadata: &Metadata,
+    ) -> Result<TopicPartition, Error> {
+        self.add_topic(record.topic);
+        if record.partition.is_none() && record.key.is_none() {
+            let count = metadata.partition_count(record.topic)?;
+            partition = self.next_sticky(record.topic, count, metadata);
+            match self.append_to_open_batch(partition, record, timestamp_ms, value)? {
+                None => return Ok(partition),
+                Some(returned) => value = returned,
+            }
+        }
+        let batch = self.pool.start(record, timestamp_ms, value)?;
         let queue = self.queues.of(partition);
         if queue.batches.is_empty() {
             self.active.push(partition);
@@ -140,25 +159,22 @@ impl Accumulator {
         Ok(partition)
     }
 
-    #[inline]
-    fn append_to_open_batch(
+    /// Returns the value if the partition has no open batch with room for the record.
+    #[inline(always)]
+    fn append_to_open_batch<V: Value>(
         &mut self,
         partition: TopicPartition,
         record: &ProducerRecord<'_>,
         timestamp_ms: i64,
-    ) -> Result<bool, Error> {
-        let queue = self.queues.of(partition);
+        value: V,
+    ) -> Result<Option<V>, Error> {
+        let Some(queue) = self.queues.find(partition) else { return Ok(Some(value)) };
         if queue.is_stopped {
+            cold_path();
             return Err(Error::EarlierRecordFailed);
         }
-        let Some(batch) = queue.open_batch() else { return Ok(false) };
-        let bytes = size(&batch.builder, record, timestamp_ms);
-        if batch.builder.size() + bytes > self.batch_bytes_max {
-            return Ok(false);
-        }
-        self.pool.reserve(bytes + TOKEN_BYTES)?;
-        push(batch, record, timestamp_ms);
-        Ok(true)
+        let Some(batch) = queue.open_batch() else { return Ok(Some(value)) };
+        self.pool.append(batch, record, timestamp_ms, value)
     }
 
     /// Moves to the next partition, preferring one that has a leader.
@@ -194,13 +210,24 @@ impl Accumulator {
         self.finished.len()
     }
 
-    #[inline]
+    #[inline(always)]
     pub fn next_delivery(&mut self) -> Option<Delivery> {
+        let &(partition, ref batch) = self.finished.front()?;
+        // The common case has no error to clone and no batch to release.
+        if let Some(Outcome::Written { offset }) = batch.outcome
+            && let Some(&[token, _, ..]) = batch.tokens.get(self.delivered..)
+        {
+            let outcome = self.next_written(offset);
+            self.delivered += 1;
+            return Some(Delivery { token, partition, outcome });
+        }
+        self.next_last_or_failed_delivery()
+    }
+
+    fn next_last_or_failed_delivery(&mut self) -> Option<Delivery> {
         let (partition, batch) = self.finished.front()?;
         let outcome = match batch.outcome.as_ref()? {
-            Outcome::Written { offset } => Outcome::Written {
-                offset: offset.and_then(|first| first.checked_add(self.delivered as i64)),
-            },
+            Outcome::Written { offset } => self.next_written(*offset),
             failure => failure.clone(),
         };
         let delivery =
@@ -212,16 +239,10 @@ impl Accumulator {
         }
         Some(delivery)
     }
-}
 
-#[inline]
-fn size(builder: &BatchBuilder, record: &ProducerRecord<'_>, timestamp_ms: i64) -> usize {
-    builder.record_size(timestamp_ms, record.key, record.value, record.headers)
-}
-
-#[inline]
-fn push(batch: &mut Batch, record: &ProducerRecord<'_>, timestamp_ms: i64) {
-    let pushed = batch.builder.push(timestamp_ms, record.key, record.value, record.headers);
-    pushed.expect("the send buffer is smaller than the largest batch");
-    batch.tokens.push(record.token);
+    #[inline(always)]
+    fn next_written(&self, base_offset: Option<i64>) -> Outcome {
+        let offset = base_offset.and_then(|base| base.checked_add(self.delivered as i64));
+        Outcome::Written { offset }
+    }
 }

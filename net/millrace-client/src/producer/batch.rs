@@ -4,12 +4,14 @@ use std::time::Duration;
 
 use record::{BatchBuilder, BatchView, Codec, ProducerFields, increment_sequence};
 
+use super::value::Value;
 use crate::network::Serial;
-use crate::{Compression, Error, Options, Outcome};
+use crate::{Compression, Error, Options, Outcome, ProducerRecord};
 
 /// What a batch costs besides its bytes and tokens.
-pub(super) const BATCH_OVERHEAD_BYTES: usize = size_of::<Batch>() + record::layout::RECORDS;
-pub(super) const TOKEN_BYTES: usize = size_of::<u64>();
+const BATCH_OVERHEAD_BYTES: usize = size_of::<Batch>() + record::layout::RECORDS;
+const TOKEN_BYTES: usize = size_of::<u64>();
+const FITS: &str = "the send buffer is smaller than the largest batch";
 
 /// A request that carries a batch and awaits its response.
 #[derive(Debug, Clone, Copy)]
@@ -68,6 +70,7 @@ impl Batch {
 pub(super) struct BatchPool {
     codec: Codec,
     is_transactional: bool,
+    batch_bytes_max: usize,
     bytes_max: usize,
     used_bytes: usize,
     /// The sum over all batches, free or not.
@@ -87,6 +90,7 @@ impl BatchPool {
         BatchPool {
             codec,
             is_transactional: options.transactional_id.is_some(),
+            batch_bytes_max: options.batch_bytes_max,
             bytes_max: options.send_buffer_bytes,
             used_bytes: 0,
             kept_bytes: 0,
@@ -94,29 +98,49 @@ impl BatchPool {
         }
     }
 
-    /// Errors: `BufferFull`, or `RecordTooLarge` if no amount of waiting would make room.
-    #[inline]
-    pub fn reserve(&mut self, bytes: usize) -> Result<(), Error> {
-        if self.used_bytes + bytes <= self.bytes_max {
-            self.used_bytes += bytes;
-            return Ok(());
+    /// Adds a record to an open batch, or returns the value if the batch is full.
+    #[inline(always)]
+    pub fn append<V: Value>(
+        &mut self,
+        batch: &mut Batch,
+        record: &ProducerRecord<'_>,
+        timestamp_ms: i64,
+        value: V,
+    ) -> Result<Option<V>, Error> {
+        let Batch { builder, tokens, .. } = batch;
+        let batch_bytes = builder.size();
+        let next = builder.next_record(timestamp_ms, record.key, value.bytes(), record.headers);
+        if batch_bytes + next.size() > self.batch_bytes_max {
+            return Ok(Some(value));
         }
-        Err(match bytes > self.bytes_max {
-            true => Error::RecordTooLarge { bytes, bytes_max: self.bytes_max },
-            false => Error::BufferFull,
-        })
+        let used_bytes = admit(next.size() + TOKEN_BYTES, self.used_bytes, self.bytes_max)?;
+        value.push(next).expect(FITS);
+        self.used_bytes = used_bytes;
+        tokens.push(record.token);
+        Ok(None)
     }
 
-    /// The size of a record that is the first of its batch.
-    pub fn first_record_bytes(&mut self, size: impl FnOnce(&BatchBuilder) -> usize) -> usize {
-        let batch = self.take();
-        let bytes = size(&batch.builder);
-        self.free.push(batch);
-        bytes
+    /// A new batch with one record.
+    pub fn start(
+        &mut self,
+        record: &ProducerRecord<'_>,
+        timestamp_ms: i64,
+        value: impl Value,
+    ) -> Result<Batch, Error> {
+        // The batch stays in the pool if the record is rejected or its writer panics.
+        let spare = self.take();
+        self.free.push(spare);
+        let Batch { builder, tokens, .. } = self.free.last_mut().expect("it was just added");
+        let next = builder.next_record(timestamp_ms, record.key, value.bytes(), record.headers);
+        let bytes = BATCH_OVERHEAD_BYTES + next.size() + TOKEN_BYTES;
+        let used_bytes = admit(bytes, self.used_bytes, self.bytes_max)?;
+        value.push(next).expect(FITS);
+        self.used_bytes = used_bytes;
+        tokens.push(record.token);
+        Ok(self.take())
     }
 
-    /// An empty batch, for which the caller has reserved [`BATCH_OVERHEAD_BYTES`].
-    pub fn take(&mut self) -> Batch {
+    fn take(&mut self) -> Batch {
         self.free.pop().unwrap_or_else(|| {
             let builder = BatchBuilder::new().codec(self.codec);
             empty(builder.transactional(self.is_transactional), Vec::new(), 0)
@@ -170,6 +194,21 @@ impl BatchPool {
             self.free.push(empty(builder, tokens, kept_bytes));
         }
     }
+}
+
+/// Returns the use of the send buffer with `bytes` more.
+///
+/// Errors: `BufferFull`, or `RecordTooLarge` if no amount of waiting would make room.
+#[inline(always)]
+fn admit(bytes: usize, used_bytes: usize, bytes_max: usize) -> Result<usize, Error> {
+    if used_bytes + bytes <= bytes_max {
+        return Ok(used_bytes + bytes);
+    }
+    std::hint::cold_path();
+    Err(match bytes > bytes_max {
+        true => Error::RecordTooLarge { bytes, bytes_max },
+        false => Error::BufferFull,
+    })
 }
 
 fn empty(builder: BatchBuilder, tokens: Vec<u64>, kept_bytes: usize) -> Batch {

@@ -1,7 +1,10 @@
 //! The application's handle on the producer.
 
+use std::hint::cold_path;
+
 use super::Sender;
 use super::transaction::Transactions;
+use super::value::{InPlace, Value};
 use crate::context::Context;
 use crate::{
     Consumer, ConsumerRecord, Delivery, Error, GroupOffsets, ProducerRecord, Topic, TopicPartition,
@@ -18,7 +21,28 @@ const NOT_TRANSACTIONAL: Error =
 pub struct Producer<'a> {
     pub(crate) sender: &'a mut Sender,
     pub(crate) cx: &'a Context,
-    pub(crate) unix_time_ms: i64,
+    pub(crate) wall_time: WallTime,
+}
+
+/// The timestamp of records without their own, in Unix milliseconds.
+pub(crate) enum WallTime {
+    Known(i64),
+    /// Most borrows of the producer only take deliveries, and need not read this clock.
+    Unread(fn() -> i64),
+}
+
+impl WallTime {
+    #[inline(always)]
+    fn get(&mut self) -> i64 {
+        match *self {
+            WallTime::Known(time_ms) => time_ms,
+            WallTime::Unread(read) => {
+                let time_ms = read();
+                *self = WallTime::Known(time_ms);
+                time_ms
+            }
+        }
+    }
 }
 
 impl Producer<'_> {
@@ -32,17 +56,59 @@ impl Producer<'_> {
     /// of [`Cluster::partition_count`](crate::Cluster::partition_count), or [`Error::Invalid`] for
     /// its partition or timestamp. A transactional producer needs an open transaction, and repeats
     /// the error that has made it fail. A stopped partition returns [`Error::EarlierRecordFailed`].
-    #[inline]
+    #[inline(always)]
     pub fn send(&mut self, record: ProducerRecord<'_>) -> Result<TopicPartition, Error> {
-        if let Some(transactions) = &mut self.sender.transactions {
-            transactions.admit_record()?;
+        self.append(&record, record.value)
+    }
+
+    /// Like [`send`](Self::send), but `write` encodes a value of `value_bytes` directly into the
+    /// outgoing batch. The space starts as zeros.
+    ///
+    /// `write` runs only if the record is accepted. If `write` panics, the record is not sent.
+    ///
+    /// ```
+    /// # use millrace_client::{Error, Producer, ProducerRecord, Topic};
+    /// # fn quote(mut producer: Producer<'_>, quotes: Topic, price: u64) -> Result<(), Error> {
+    /// producer.send_in_place(ProducerRecord::to(quotes), 12, |value| {
+    ///     value[..4].copy_from_slice(b"ACME");
+    ///     value[4..].copy_from_slice(&price.to_le_bytes());
+    /// })?;
+    /// # Ok(()) }
+    /// ```
+    ///
+    /// # Errors
+    /// As [`send`](Self::send), and [`Error::Invalid`] if the record already has a value.
+    #[inline]
+    pub fn send_in_place(
+        &mut self,
+        record: ProducerRecord<'_>,
+        value_bytes: usize,
+        write: impl FnOnce(&mut [u8]),
+    ) -> Result<TopicPartition, Error> {
+        if record.value.is_some() {
+            return Err(Error::invalid("value", "send_in_place needs a record without one"));
         }
-        let timestamp_ms = record.timestamp_ms.unwrap_or(self.unix_time_ms);
+        self.append(&record, InPlace { bytes: value_bytes, write })
+    }
+
+    /// Inlined down to the encoding, so that a caller pays only for the fields that it sets. Rare
+    /// branches are marked as cold; otherwise the compiler takes the encoding after them for rare.
+    #[inline(always)]
+    fn append(
+        &mut self,
+        record: &ProducerRecord<'_>,
+        value: impl Value,
+    ) -> Result<TopicPartition, Error> {
+        if let Some(transactions) = &mut self.sender.transactions {
+            transactions.admit_record().inspect_err(|_| cold_path())?;
+        }
+        let timestamp_ms = record.timestamp_ms.unwrap_or_else(|| self.wall_time.get());
         if timestamp_ms < 0 {
+            cold_path();
             return Err(Error::invalid("timestamp", "it is negative"));
         }
         self.sender.has_work = true;
-        self.sender.accumulator.append(&record, timestamp_ms, &self.cx.metadata)
+        self.sender.accumulator.append(record, timestamp_ms, value, &self.cx.metadata)
     }
 
     /// Accepts records again for a partition that has [stopped](crate::Options::stop_on_failure).

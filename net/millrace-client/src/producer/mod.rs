@@ -10,8 +10,10 @@ mod queue;
 mod record;
 mod sender;
 mod transaction;
+mod value;
 
 pub use handle::Producer;
+pub(crate) use handle::WallTime;
 pub use partitioner::Partitioner;
 pub use record::{Delivery, Outcome, ProducerRecord};
 pub(crate) use sender::Sender;

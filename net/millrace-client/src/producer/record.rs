@@ -48,8 +48,8 @@ impl<'a> ProducerRecord<'a> {
         Self { headers, ..self }
     }
 
-    /// Sets the timestamp in Unix milliseconds. The default is when the
-    /// [`Producer`](crate::Producer) was borrowed.
+    /// Sets the timestamp in Unix milliseconds. By default, all records of one borrow of the
+    /// [`Producer`](crate::Producer) get the time of the first.
     #[inline]
     pub fn timestamp_ms(self, timestamp_ms: i64) -> Self {
         Self { timestamp_ms: Some(timestamp_ms), ..self }
@@ -62,10 +62,10 @@ impl<'a> ProducerRecord<'a> {
     }
 
     #[inline]
-    pub(super) fn payload_bytes(&self) -> usize {
+    pub(super) fn key_and_headers_bytes(&self) -> usize {
         let len = |bytes: Option<&[u8]>| bytes.map_or(0, <[u8]>::len);
         let headers = self.headers.iter().map(|(key, value)| key.len() + len(*value));
-        len(self.key) + len(self.value) + headers.sum::<usize>()
+        len(self.key) + headers.sum::<usize>()
     }
 }
 

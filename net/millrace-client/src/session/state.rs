@@ -8,7 +8,7 @@ use crate::context::Context;
 use crate::event::Events;
 use crate::metadata::{Metadata, Refresh};
 use crate::network::Network;
-use crate::producer::Sender;
+use crate::producer::{Sender, WallTime};
 use crate::readiness::{Obstacle, Readiness, check_topic};
 use crate::{
     Cluster, Consumer, Error, Event, Options, Producer, RequestId, Sasl, Statistics, Topic,
@@ -125,9 +125,14 @@ impl Session {
     /// The producer and the consumer at once.
     #[inline]
     pub fn split(&mut self, unix_time_ms: i64) -> (Producer<'_>, Consumer<'_>) {
+        self.split_at(WallTime::Known(unix_time_ms))
+    }
+
+    #[inline]
+    pub(crate) fn split_at(&mut self, wall_time: WallTime) -> (Producer<'_>, Consumer<'_>) {
         let Session { cx, sender, receiver, .. } = self;
         receiver.follow_aborts();
-        (Producer { sender, cx, unix_time_ms }, Consumer { receiver, cx })
+        (Producer { sender, cx, wall_time }, Consumer { receiver, cx })
     }
 
     /// Takes the oldest event.
