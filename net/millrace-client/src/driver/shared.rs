@@ -64,7 +64,9 @@ impl LocalStream {
     /// `None` if the poller reports this stream's progress; otherwise whether it can make some.
     #[inline]
     pub fn is_memory_ready(&self) -> Option<bool> {
-        self.awaited().map(|(channel, it)| channel.is_ready(it)).reduce(|a, b| a || b)
+        let Path::Memory(channel) = &self.path else { return None };
+        let has_new_room = self.lacks_room && channel.is_ready(Interest::Room);
+        Some(has_new_room || channel.is_ready(Interest::Bytes))
     }
 
     /// Asks the broker to make the socket readable. Returns whether the caller may sleep.
