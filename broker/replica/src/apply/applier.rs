@@ -159,7 +159,9 @@ impl Applier {
                 }
                 partition.log.batch_committed(&header);
                 let bytes = item.body.len();
-                let body = unpinned(item.body);
+                // A `memory` batch comes here again when it is durable.
+                let is_known = header.last_offset() < state.high_watermark();
+                let body = if is_known { item.body } else { unpinned(item.body) };
                 let known = state.producers().counts();
                 let news = state.commit(&header, body, self.producers.clock_ms());
                 self.producers.count_added(known, state.producers().counts());
@@ -215,7 +217,7 @@ impl Applier {
                 }
                 self.extent_queues.entry_committed(&self.wal, committed);
                 self.apply_items(group, &committed.payload, false);
-                if self.is_latency_sensitive(&committed.payload) {
+                if self.is_latency_sensitive(group, &committed.payload) {
                     self.wal.expect_small_commits();
                 }
             }
@@ -234,12 +236,14 @@ impl Applier {
         self.producers.bound_producers();
     }
 
-    /// Whether an entry is small, and begins with a small batch that a producer wanted synced.
-    /// Markers and offset commits do not count, because bulk loads write them too.
-    fn is_latency_sensitive(&self, payload: &Bytes) -> bool {
+    /// Whether an entry is small, and begins with a small batch whose sync a client awaits. With
+    /// several voters, so do the consumers of a `memory` topic. Markers and offset commits do not
+    /// count, because bulk loads write them too.
+    fn is_latency_sensitive(&self, group: RaftGroupId, payload: &Bytes) -> bool {
         let Some(Ok(item)) = entry::items(payload).next() else { return false };
         let images = self.images.borrow();
-        (item.kind, item.memory) == (ItemKind::Batch, false)
+        item.kind == ItemKind::Batch
+            && (!item.memory || images.voters(group).len() > 1)
             && payload.len() <= SMALL_ENTRY_BYTES_MAX
             && item.body.len() <= SMALL_BATCH_BYTES_MAX
             && BatchHeader::parse(&item.body).is_ok_and(|header| !header.is_control())
@@ -325,7 +329,7 @@ impl Applier {
     }
 }
 
-/// Copies a small batch out of its frame, because a slice would keep 4 KiB in memory.
+/// Copies a small batch out of its frame, because a slice would keep the whole frame in memory.
 fn unpinned(batch: Bytes) -> Bytes {
     if batch.len() < COPIED_BYTES_END { Bytes::copy_from_slice(&batch) } else { batch }
 }
