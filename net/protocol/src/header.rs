@@ -75,10 +75,10 @@ impl RequestHeader {
 
 /// Converts `bytes` to a string, replacing invalid UTF-8 as Kafka does.
 pub(crate) fn str_bytes(bytes: Bytes) -> StrBytes {
-    match StrBytes::from_utf8(bytes.clone()) {
-        Ok(s) => s,
-        Err(_) => StrBytes::from_string(String::from_utf8_lossy(&bytes).into_owned()),
+    if std::str::from_utf8(&bytes).is_err() {
+        return StrBytes::from_string(String::from_utf8_lossy(&bytes).into_owned());
     }
+    StrBytes::from_utf8(bytes).expect("checked above")
 }
 
 #[cfg(test)]

@@ -263,7 +263,7 @@ where
             self.mute(reply.mute);
             let bytes = self.responses.borrow_mut().push(reply.outcome);
             if bytes > 0 && deadlines.unsent.get() == 0 {
-                deadlines.record_write(Instant::now());
+                deadlines.record_write(Instant::recent());
             }
             deadlines.unsent.set(deadlines.unsent.get() + bytes);
             shard.counters.unsent_bytes.add(bytes);

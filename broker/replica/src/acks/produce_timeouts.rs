@@ -37,7 +37,7 @@ impl ProduceTimeouts {
         while waiting.front().is_some_and(|(_, join)| join.strong_count() == 0) {
             waiting.pop_front();
         }
-        waiting.push_back((Instant::now() + time_limit, Rc::downgrade(join)));
+        waiting.push_back((Instant::recent() + time_limit, Rc::downgrade(join)));
         drop(waiting);
         if asleep {
             let waiting = self.waiting.clone();

@@ -81,7 +81,7 @@ impl ProducerLimiter {
     /// Wall time that does not step, so that setting the clock cannot end a retry window.
     pub fn clock_ms(&self) -> i64 {
         let (wall_ms, at) = self.started;
-        wall_ms + at.elapsed().as_millis() as i64
+        wall_ms + (Instant::recent() - at).as_millis() as i64
     }
 
     /// The time on that clock `period` ago.

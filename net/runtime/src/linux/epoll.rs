@@ -28,6 +28,7 @@ const HUNG_UP: u32 = FAILED | libc::EPOLLRDHUP as u32;
 pub(super) struct Epoll {
     fd: OwnedFd,
     waiters: RefCell<HashMap<RawFd, Vec<Waiter>>>,
+    events: RefCell<Box<[libc::epoll_event; EVENTS_MAX]>>,
     /// When `epoll_wait` was last called.
     polled_ns: Cell<u64>,
 }
@@ -43,7 +44,8 @@ impl Epoll {
         let fd = cvt(unsafe { libc::epoll_create1(libc::EPOLL_CLOEXEC) })?;
         // SAFETY: just opened, with no other owner.
         let fd = unsafe { OwnedFd::from_raw_fd(fd) };
-        Ok(Epoll { fd, waiters: RefCell::default(), polled_ns: Cell::new(0) })
+        let events = RefCell::new(Box::new([libc::epoll_event { events: 0, u64: 0 }; EVENTS_MAX]));
+        Ok(Epoll { fd, events, waiters: RefCell::default(), polled_ns: Cell::new(0) })
     }
 
     /// Time since `epoll_wait` was last called.
@@ -61,7 +63,7 @@ impl Epoll {
             }
             _ => i32::try_from(wait_ns.div_ceil(1_000_000)).unwrap_or(i32::MAX),
         };
-        let mut events = [libc::epoll_event { events: 0, u64: 0 }; EVENTS_MAX];
+        let mut events = self.events.borrow_mut();
         // SAFETY: `events` has room for `EVENTS_MAX` entries.
         let count = cvt(unsafe {
             libc::epoll_wait(

@@ -49,7 +49,10 @@ pub(super) fn write_all(
 ) -> io::Result<()> {
     bufs.retain(|buf| !buf.is_empty());
     while !bufs.is_empty() {
-        let iov: Vec<libc::iovec> = bufs.iter().take(BUFFERS_MAX).map(iovec).collect();
+        let iov: &[libc::iovec] = match &bufs[..] {
+            [only] => &[iovec(only)],
+            _ => &bufs.iter().take(BUFFERS_MAX).map(iovec).collect::<Vec<_>>(),
+        };
         let (raw, count, at) = (fd.as_raw_fd(), iov.len() as i32, pos as libc::off_t);
         // SAFETY: the vectors point to bytes that `bufs` keeps alive.
         let written = retry(|| unsafe {

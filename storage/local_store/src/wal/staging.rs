@@ -140,7 +140,7 @@ impl Staging {
 
     /// Whether some requests are acknowledged without waiting for the disk.
     pub(super) fn is_in_use(&self) -> bool {
-        self.used_at.get().is_some_and(|at| at.elapsed() < IN_USE_FOR)
+        self.used_at.get().is_some_and(|at| Instant::recent() - at < IN_USE_FOR)
     }
 
     fn forget_before(&self, sequence: u64) {
@@ -161,7 +161,7 @@ impl Wal {
     /// # Panics
     /// After [`Wal::never_block`].
     pub fn stage(&self) -> bool {
-        self.staging.used_at.set(Some(Instant::now()));
+        self.staging.used_at.set(Some(Instant::recent()));
         self.is_all_durable() || self.stage_from(self.durable_end().sequence)
     }
 
