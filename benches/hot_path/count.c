@@ -1,14 +1,17 @@
-/* Counts what a process allocates and copies; preloaded by `cargo xtask bench --hot-path`.
+/* Counts what a process allocates and copies, and its clock reads. `cargo xtask bench --hot-path`
+ * and the broker's test of its allocations preload it.
  *
- * The file named by HOT_PATH_COUNTS holds four counters: allocations, bytes allocated, copies of
- * COPY_MIN bytes or more, bytes copied by them. A copy that the compiler inlined is not seen, nor
- * one that the kernel makes. It is slow, so runs that use it are never timed. */
+ * The file named by HOT_PATH_COUNTS holds five counters: allocations, bytes allocated, copies of
+ * COPY_MIN bytes or more, bytes copied by them, clock reads. A copy that the compiler inlined is not
+ * seen, nor one that the kernel makes. It is slow, so runs that use it are never timed. */
 #define _GNU_SOURCE
 #include <errno.h>
 #include <fcntl.h>
 #include <stdint.h>
 #include <stdlib.h>
 #include <sys/mman.h>
+#include <sys/syscall.h>
+#include <time.h>
 #include <unistd.h>
 
 #define COPY_MIN 64
@@ -18,7 +21,7 @@ extern void *__libc_calloc(size_t, size_t);
 extern void *__libc_realloc(void *, size_t);
 extern void *__libc_memalign(size_t, size_t);
 
-static uint64_t nowhere[4];
+static uint64_t nowhere[5];
 static uint64_t *counts = nowhere;
 
 __attribute__((constructor)) static void begin(void) {
@@ -43,6 +46,11 @@ int posix_memalign(void **p, size_t a, size_t n) {
     add(0, n);
     *p = __libc_memalign(a, n);
     return *p ? 0 : ENOMEM;
+}
+
+int clock_gettime(clockid_t clock, struct timespec *time) {
+    __atomic_fetch_add(&counts[4], 1, __ATOMIC_RELAXED);
+    return (int)syscall(SYS_clock_gettime, clock, time);
 }
 
 void *memcpy(void *restrict to, const void *restrict from, size_t n) {

@@ -66,12 +66,20 @@ pub fn describe(latencies: &Histogram<u64>, rates: &[f64]) -> String {
     )
 }
 
-fn write_and_time(path: &Path, count: u32) -> Result<Histogram<u64>> {
+/// Creates a file, and returns a function that overwrites its next block durably.
+pub fn block_writer(path: &Path) -> Result<impl FnMut() -> Result<()> + use<>> {
     std::fs::write(path, vec![1; BLOCK * BLOCKS])?;
     File::open(path)?.sync_all()?;
     let file = open_synced(path)?;
-    let space = vec![2; 2 * BLOCK];
-    let block = aligned(&space);
+    let (space, mut nth) = (vec![2; 2 * BLOCK], 0);
+    Ok(move || {
+        nth = (nth + 1) % BLOCKS;
+        Ok(file.write_all_at(aligned(&space), (nth * BLOCK) as u64)?)
+    })
+}
+
+fn write_and_time(path: &Path, count: u32) -> Result<Histogram<u64>> {
+    let mut write = block_writer(path)?;
     let mut latencies = Histogram::new(3)?;
     let start = Instant::now();
     for nth in 0..count {
@@ -79,7 +87,7 @@ fn write_and_time(path: &Path, count: u32) -> Result<Histogram<u64>> {
         while Instant::now() < due {
             std::hint::spin_loop();
         }
-        file.write_all_at(block, (nth as usize % BLOCKS * BLOCK) as u64)?;
+        write()?;
         latencies.record(due.elapsed().as_micros() as u64)?;
     }
     Ok(latencies)

@@ -26,9 +26,10 @@ pub struct Cost {
     pub requests: u64,
     pub cpu_us: f64,
     pub switches: f64,
+    pub device_bytes: f64,
     pub syscalls: BTreeMap<String, f64>,
-    /// Allocations, bytes allocated, copies, bytes copied.
-    pub memory: [f64; 4],
+    /// Allocations, bytes allocated, copies, bytes copied, clock reads.
+    pub memory: [f64; 5],
 }
 
 const SHAPES: [&str; 3] = ["ping 1 000/s with a consumer", "unbatched, saturated", "1 MiB batches"];
@@ -58,8 +59,9 @@ pub fn run(
             requests: plain.acked_requests,
             cpu_us: usage.broker_cpu_s * 1e6 / plain.acked_requests as f64,
             switches: usage.broker_switches as f64 / plain.acked_requests as f64,
+            device_bytes: usage.broker_write_bytes as f64 / plain.acked_requests as f64,
             syscalls: syscalls.into_iter().map(|(n, c)| (n, c as f64 / total)).collect(),
-            memory: [f64::NAN; 4],
+            memory: [f64::NAN; 5],
         });
     }
     cluster.stop()?;
@@ -128,7 +130,7 @@ impl Counter {
     }
 
     /// Reads the counters once the node has been idle for longer than its checkpoint interval.
-    fn settled(&self) -> Result<[u64; 4]> {
+    fn settled(&self) -> Result<[u64; 5]> {
         let mut quiet = 0;
         for _ in 0..SETTLED_SECONDS_MAX {
             let before = self.read()?;
@@ -142,9 +144,9 @@ impl Counter {
         bail!("the node did not become idle within {SETTLED_SECONDS_MAX} s");
     }
 
-    fn read(&self) -> Result<[u64; 4]> {
+    fn read(&self) -> Result<[u64; 5]> {
         let bytes = std::fs::read(&self.counts)?;
-        let mut counts = [0; 4];
+        let mut counts = [0; 5];
         for (count, field) in counts.iter_mut().zip(bytes.chunks_exact(8)) {
             *count = u64::from_le_bytes(field.try_into().context("eight bytes")?);
         }

@@ -90,7 +90,8 @@ fn connected<T>(
     on_two_cpus(far_cpu, || far(far_end), || near(near_end))
 }
 
-fn on_two_cpus<T>(
+/// Runs `far` on another CPU while `near` runs here.
+pub fn on_two_cpus<T>(
     far_cpu: usize,
     far: impl FnOnce() -> Result<()> + Send,
     near: impl FnOnce() -> Result<T>,

@@ -232,11 +232,12 @@ fn count_hot_path(args: &Args, place: &Place, settings: &Settings) -> Result<()>
                 cost.cpu_us,
                 cost.switches
             );
-            let [allocations, allocated, copies, copied] = cost.memory;
+            let [allocations, allocated, copies, copied, clock_reads] = cost.memory;
             println!(
                 "    {allocations:8.2} allocations of {allocated:.0} B in total, {copies:.2} copies \
                  (64 B or more) of {copied:.0} B in total"
             );
+            println!("    {clock_reads:8.2} clock reads, {:.0} device bytes", cost.device_bytes);
             for (name, count) in &cost.syscalls {
                 if *count >= 0.005 {
                     println!("    {count:8.3} {name}");

@@ -23,16 +23,8 @@ const FIXED_IN_HEADLINE: [&str; 7] = [
 ];
 
 /// Options that do not apply to a trading run.
-const FIXED_IN_TRADING: [&str; 8] = [
-    "against_itself",
-    "bootstrap",
-    "departure",
-    "load_nap",
-    "load_wait",
-    "nodes",
-    "only",
-    "partitions",
-];
+const FIXED_IN_TRADING: [&str; 7] =
+    ["against_itself", "bootstrap", "departure", "load_nap", "load_wait", "only", "partitions"];
 
 #[derive(Clone, Copy, ValueEnum)]
 pub enum Side {
@@ -102,6 +94,7 @@ pub struct Args {
     /// Measure the CPU time of each poll of millrace-client instead
     #[arg(long, conflicts_with_all = FIXED_IN_TRADING)]
     #[arg(conflicts_with_all = ["scenario", "blocks", "seconds", "rate", "quick", "durability"])]
+    #[arg(conflicts_with = "nodes")]
     pub polls: bool,
     /// The stacks of --trading; all by default
     #[arg(long, value_delimiter = ',', requires = "trading")]
@@ -214,7 +207,9 @@ impl Args {
 
     pub fn stacks(&self) -> Vec<Stack> {
         let all = Stack::value_variants().iter().copied();
-        all.filter(|stack| self.stack.is_empty() || self.stack.contains(stack)).collect()
+        let is_default = |stack: &Stack| self.nodes == 1 || stack.replicates();
+        all.filter(|it| self.stack.is_empty() && is_default(it) || self.stack.contains(it))
+            .collect()
     }
 
     pub fn durabilities(&self) -> Vec<Durability> {

@@ -9,7 +9,7 @@ fn benches(words: &[&str]) -> Output {
 #[test]
 fn options_that_a_run_would_ignore_are_rejected() {
     for (words, named) in [
-        (&["--trading", "--nodes", "3"][..], "--nodes"),
+        (&["--trading", "--partitions", "3"][..], "--partitions"),
         (&["--trading", "--headline"], "--headline"),
         (&["--busy"], "--scenario"),
         (&["--polls"], "--scenario"),

@@ -52,7 +52,7 @@ fn latency_table(results: &Results) -> String {
             }
         }
     }
-    let has_aeron = results.trading_windows.iter().any(|it| it.point.stack.broker().is_none());
+    let has_aeron = results.trading_windows.iter().any(|it| it.point.stack.is_aeron());
     let caveat = if has_aeron { AERON_LEGEND } else { "" };
     match rows.is_empty() {
         true => rows,

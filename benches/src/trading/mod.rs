@@ -5,6 +5,7 @@
 //! producer to a consumer, so each stack brings its own client.
 
 mod aeron;
+mod echo;
 mod failover;
 mod feed;
 mod latency;

@@ -11,7 +11,7 @@ use super::latency::{self, Load, Measured};
 use super::nodes::{self, with_cluster};
 use super::rdkafka::{Rdkafka, WAITS};
 use super::results::{LatencyWindow, Point, Results, Throughput};
-use super::{Stack, failover, markdown, throughput};
+use super::{Stack, echo, failover, markdown, throughput};
 use crate::scenarios::{Settings, Stage, warm_up};
 use crate::systems::{Cluster, Durability, KafkaThreads, Place, System};
 use crate::{device, host, loopback};
@@ -44,6 +44,7 @@ enum Block {
     Millrace,
     Kafka(KafkaThreads),
     Aeron(Durability),
+    Echo(Durability),
 }
 
 struct Session<'a> {
@@ -64,6 +65,7 @@ impl Request {
     fn stacks_on(&self, broker: Option<System>) -> impl Iterator<Item = Stack> {
         self.stacks.iter().copied().filter(move |stack| {
             stack.broker() == broker
+                && *stack != Stack::Echo
                 && (self.has(LATENCY) || (self.has(THROUGHPUT) && stack.uses_millrace_client()))
         })
     }
@@ -81,6 +83,9 @@ impl Request {
         if self.uses(None) {
             blocks.extend(self.durabilities.iter().copied().map(Block::Aeron));
         }
+        if self.has(LATENCY) && self.stacks.contains(&Stack::Echo) {
+            blocks.extend(self.durabilities.iter().copied().map(Block::Echo));
+        }
         blocks
     }
 }
@@ -90,6 +95,8 @@ pub fn run(request: &Request) -> Result<()> {
     ensure!(is_known, "the scenarios of --trading are {SCENARIOS:?}");
     ensure!(!request.settings.rates.contains(&0), "a rate must be positive");
     ensure!(request.settings.seconds > 0.0, "--seconds must be positive");
+    let can_run = |stack: &Stack| request.place.nodes == 1 || stack.replicates();
+    ensure!(request.stacks.iter().all(can_run), "several nodes need the stacks that use TCP");
     let mut session = Session::prepare(request)?;
     let _bound = host::hold_cpu_latency_bound();
     let mut blocks = request.blocks();
@@ -140,6 +147,7 @@ impl<'a> Session<'a> {
         if aeron.is_some() {
             add("Aeron", aeron::VERSION.to_owned());
         }
+        add("replicas in scenarios 80 and 81", place.nodes.to_string());
         add("CPUs", format!("broker on {}, load on {load_cpu}", place.broker_cpus));
         add("windows", format!("{rounds} of {} s", settings.seconds));
         let results = Results { conditions, is_quick: settings.quick, ..Results::default() };
@@ -173,6 +181,7 @@ impl<'a> Session<'a> {
         let mut place = self.request.place.clone();
         let (system, variant) = match block {
             Block::Aeron(durability) => return self.run_aeron(durability),
+            Block::Echo(durability) => return self.run_echo(durability),
             Block::Millrace => (System::Millrace, String::new()),
             Block::Kafka(threads) => {
                 place.kafka_threads = threads;
@@ -250,6 +259,16 @@ impl<'a> Session<'a> {
         }
         drop(archive);
         for (point, measured) in all {
+            self.record(point, String::new(), measured);
+        }
+        Ok(())
+    }
+
+    fn run_echo(&mut self, durability: Durability) -> Result<()> {
+        let Request { place, settings, .. } = self.request;
+        for load in latency::loads(settings, &[], &place.dir) {
+            let point = Point { stack: Stack::Echo, durability, per_second: load.per_second };
+            let measured = echo::measure(place.first_broker_cpu()?, durability, load);
             self.record(point, String::new(), measured);
         }
         Ok(())

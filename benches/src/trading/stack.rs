@@ -22,6 +22,8 @@ pub enum Stack {
     Aeron,
     /// Aeron IPC; the subscriber does not wait for the archive
     AeronLive,
+    /// A bare echo on a Unix socket, which polls and syncs as a node does
+    Echo,
 }
 
 impl Stack {
@@ -34,18 +36,28 @@ impl Stack {
             Stack::RdkafkaKafka => "librdkafka on Kafka",
             Stack::Aeron => "Aeron, once recorded",
             Stack::AeronLive => "Aeron, not waiting for its archive",
+            Stack::Echo => "a bare echo, Unix socket",
         }
     }
 
-    /// `None` for Aeron.
+    /// `None` for Aeron and the echo.
     pub fn broker(self) -> Option<System> {
         match self {
             Stack::SharedMemory | Stack::Unix | Stack::Tcp | Stack::RdkafkaMillrace => {
                 Some(System::Millrace)
             }
             Stack::RdkafkaKafka => Some(System::Kafka),
-            Stack::Aeron | Stack::AeronLive => None,
+            Stack::Aeron | Stack::AeronLive | Stack::Echo => None,
         }
+    }
+
+    pub fn is_aeron(self) -> bool {
+        matches!(self, Stack::Aeron | Stack::AeronLive)
+    }
+
+    /// Whether it can run on several nodes.
+    pub fn replicates(self) -> bool {
+        self == Stack::Tcp || self.uses_rdkafka()
     }
 
     pub fn uses_rdkafka(self) -> bool {

@@ -36,6 +36,7 @@ mod group_protocols;
 mod hanging_transactions;
 mod health;
 mod hosts;
+mod hot_path;
 mod http_bodies;
 mod import;
 mod installation;

@@ -28,7 +28,7 @@ pub(super) fn spawn(command: &mut Command) -> Process {
     Process::spawn(command).expect("the binary runs")
 }
 
-fn dev(data: &Path, shards: usize, settings: &[&str]) -> Command {
+pub fn dev(data: &Path, shards: usize, settings: &[&str]) -> Command {
     let mut command = Command::new(binary());
     command.args(["dev", "--port", "0", "--shards", &shards.to_string(), "--data"]);
     command.arg(data);
