@@ -3,7 +3,7 @@
 from collections.abc import Iterator
 
 from guide import Runbook
-from host import TIMEOUT_S, Failure, eventually, expect, expect_failure, expect_mention
+from host import TIMEOUT_S, WORK, Failure, eventually, expect, expect_failure, expect_mention
 from machines import Machine, Site, World
 from trading import Topic, check_access, check_settings, create_settings, settings
 
@@ -52,11 +52,12 @@ def voters(at: Machine) -> list[int]:
     return sorted(at.ask("millrace cluster info")["voters"])
 
 
-def one_partition(page: Runbook, site: Site, orders: Topic, health: str) -> Iterator[str]:
+def one_partition(_page: Runbook, site: Site, orders: Topic, health: str) -> Iterator[str]:
     place(site, orders, "4,5,1", "4,5,1", "1,2,3")
     orders.write(site[1], "first")
     lose_4_and_5(site, orders, health)
-    expect_mention(site[1].type(page.take("One partition")), "Successfully completed", "orders-0")
+    elect = Runbook("docs/reference/recovery.md").take("One partition")
+    expect_mention(site[1].type(elect), "Successfully completed", "orders-0")
     orders.write(site[2], "elected", 0)
     orders.check(site[3], 0)
     expect(orders.column(site[1], "leader")[1], None)
@@ -100,25 +101,22 @@ def lost_nodes(page: Runbook, site: Site, orders: Topic, health: str) -> Iterato
 
 
 def lost_majority(page: Runbook, site: Site, orders: Topic, health: str) -> Iterator[str]:
-    report, recover, lacking, alter = (page.take("A lost majority") for _ in range(4))
     survivor = site[1]
+    recover = page.take("A lost majority").replace("/var/lib/millrace", str(WORK / survivor.name))
+    expect_failure("is alive", lambda: survivor.type(recover))
     scratch = Topic(survivor, "scratch", 1, "--config min.insync.replicas=3")
     scratch.write(survivor, "first")
     orders.write(survivor, "last")
     site.cut_power(2, 3)
     await_symptom(survivor, health, "no majority of the metadata voters responds")
-    expect_failure("in use by another process", lambda: survivor.type(recover))
-    survivor.stop()
-    expect_failure("to be abandoned permanently: nodes 2, 3", lambda: survivor.type(report))
     survivor.type(recover)
-    survivor.start()
-    await_symptom(survivor, lacking, "orders needs 3", "scratch needs 3")
+    await_symptom(survivor, health, "orders needs 3", "scratch needs 3")
     expect(voters(survivor), [1])
     orders.check(survivor)
     orders.write(survivor, "alone")
     yield "one survivor of three continues with every record, and health reports the missing replicas"
 
-    survivor.type(alter.replace("TOPIC", scratch.name).replace(" N", " 1"))
+    survivor.type(f"millrace topic alter {scratch.name} --replication 1")
     site.grow([6, 7], voters=[1, 6, 7])
     expect(voters(survivor), [1, 6, 7])
     expect([sorted(nodes) for nodes in orders.column(survivor, "in_sync")], [[1, 6, 7]] * 3)

@@ -59,9 +59,9 @@ pub enum Command {
     },
     /// Check the cluster; exit with 1 and list the problems if it is not healthy
     ///
-    /// Problems are: no metadata majority; fenced, unreachable or cut-off nodes; offline or
-    /// under-replicated partitions; offline replicas; fewer voters or replicas than intended; and
-    /// what the nodes report themselves.
+    /// Problems are: no metadata majority; fenced, unreachable, unregistered or cut-off nodes;
+    /// offline or under-replicated partitions; offline replicas; fewer voters or replicas than
+    /// intended; and what the nodes report themselves. The output ends with the next steps.
     #[command(after_help = examples!("millrace cluster health --wait 60"))]
     Health(health::Args),
     /// List the client connections of all nodes, with their rates, throttling and recent errors
@@ -113,13 +113,15 @@ pub enum Command {
     /// everything to one new node, use `cluster replace`.
     #[command(after_help = examples!("millrace cluster remove 3"))]
     Remove(remove::Args),
-    /// Give up lost nodes, and continue their partitions from the surviving replicas
+    /// Give up lost nodes, and continue the cluster from the other nodes and the object store
     ///
-    /// For partitions that have lost most of their replicas while the metadata quorum works. The
-    /// command shows what may be lost and asks first. It can be interrupted and repeated.
+    /// The command shows what may be lost and asks first. It can be interrupted and repeated. If
+    /// most metadata voters are lost, start all surviving nodes, and run it on the host of one, as
+    /// a user who may write to that node's data directory.
     #[command(after_help = examples!(
         "millrace cluster recover --lost-nodes 4,5 --dry-run",
         "millrace cluster recover --lost-nodes 4,5 --allow-data-loss",
+        "millrace cluster recover --lost-nodes 1,2 --allow-data-loss --data-dir /var/lib/millrace",
     ))]
     Recover(crate::recover::Args),
     /// Wait until all nodes in --bootstrap see each other as alive, so that topics can be

@@ -47,7 +47,7 @@ pub(crate) enum MetadataLog {
 }
 
 /// The voters of the metadata group in ascending order, if it runs on this shard.
-pub(crate) fn metadata_voters(raft: &Raft) -> Option<Vec<NodeId>> {
+pub fn metadata_voters(raft: &Raft) -> Option<Vec<NodeId>> {
     let voters = raft.status(METADATA_GROUP)?.membership.voters;
     let mut voters: Vec<NodeId> = voters.into_iter().filter_map(node_of).collect();
     voters.sort_unstable();

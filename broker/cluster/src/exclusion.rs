@@ -4,7 +4,7 @@
 //! others like it. Silence proves nothing, because partitions must outlast a metadata outage. A node
 //! stops only on one of these:
 //!
-//! - A member rejects its connection because its directory is expelled.
+//! - A member rejects its connection because its directory is expelled, or given up (`given_up.rs`).
 //! - A member notifies it. Members dial removed nodes periodically, and when one of them connects.
 //! - Most metadata voters know its id with another directory. They no longer have its address then.
 //!
@@ -25,6 +25,7 @@ use runtime::time::sleep;
 use serde::{Deserialize, Serialize};
 
 use crate::discovery::{FindLeader, metadata_voters};
+use crate::given_up::GivenUp;
 use crate::methods::Method;
 use crate::peers::{PeerCall, Peers};
 
@@ -61,6 +62,7 @@ pub(crate) struct Exclusion {
     images: Images,
     raft: Rc<Raft>,
     peers: Rc<Peers>,
+    given_up: Rc<GivenUp>,
     running: RefCell<BTreeSet<Job>>,
 }
 
@@ -70,9 +72,10 @@ impl Exclusion {
         images: &Images,
         raft: &Rc<Raft>,
         peers: &Rc<Peers>,
+        given_up: &Rc<GivenUp>,
     ) -> Rc<Exclusion> {
         let part = shard.router.register(
-            context::part!(Exclusion: shard, images, raft, peers; running: RefCell::default()),
+            context::part!(Exclusion: shard, images, raft, peers, given_up; running: RefCell::default()),
         );
         peers.register_fallible(&part, async |notice: Excluded, part, from| {
             part.handle_notice(NodeId(from.node), &notice);
@@ -87,7 +90,7 @@ impl Exclusion {
     /// Whether a node may connect. One that was only removed may, so that it can register again.
     pub fn admits(self: &Rc<Self>, node: NodeId, directory: TopicId) -> bool {
         let image = self.images.current();
-        if image.is_expelled_directory(node, directory) {
+        if image.is_expelled_directory(node, directory) || self.given_up.contains(node, directory) {
             return false;
         }
         if image.removed.contains_key(&node) {

@@ -45,6 +45,7 @@ mod entry_admission;
 mod exclusion;
 mod formation;
 mod founding;
+mod given_up;
 #[cfg(test)]
 mod golden_tests;
 mod health;
@@ -82,14 +83,17 @@ mod watchdog;
 
 pub use applied_metadata::AppliedMetadata;
 pub use balancing::{Balancer, BalancerReport, MoveReport, operator_holds};
+pub use controller::health::FULL_DISKS;
 pub use controller::{
     LeaderMoveError, MaintenanceError, MaintenanceStatus, MetadataVoters, check_spares_maintenance,
     disable_maintenance, enable_maintenance, move_leader,
 };
 pub use controller::{Trigger, UnregisterError, UpgradeError, VoterChange, VoterChangeError};
-pub use controller::{regaining_partitions, unclean};
+pub use controller::{lost_quorum, regaining_partitions, unclean};
+pub use discovery::metadata_voters;
 pub use formation::ClusterFormation;
-pub use health::{Health, HealthReport, RestartCheck};
+pub use given_up::{Directories, GivenUp};
+pub use health::{Health, RestartCheck};
 pub use leader_relay::LeaderRelay;
 pub use leaders::GroupLeaders;
 pub use leadership_transfers::LeadershipTransfers;
@@ -102,8 +106,8 @@ pub use quorum::{QuorumMonitor, QuorumReport, ReplicaReport};
 pub use raft_transport::PeerTransport;
 pub use reassignment::{
     Choice, CompleteCopies, ReassignmentProgress, ReassignmentRef, RecoveryPlan, SalvageReplicas,
-    SealPartitions, SealedAt, SettleTransactions, Settlement, SurveyReplicas, Surveyed, Surveyor,
-    Survivor, TransactionFate,
+    SealPartitions, SealedAt, SettleTransactions, Settlement, Stored, SurveyReplicas, SurveyStore,
+    Surveyed, Surveyor, Survivor, TransactionFate,
 };
 pub use registration::StartError;
 pub use replica_events::ReplicaEvents;

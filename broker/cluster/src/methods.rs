@@ -66,12 +66,22 @@ methods! {
     SalvageReplicas = 25,
     /// Ends the transactions that unclean elections leave in doubt.
     SettleTransactions = 26,
+    /// What the object store would add to replicas; only within a node.
+    SurveyStore = 27,
     /// Asks the leader of a data group to transfer leadership.
     TransferLeadership = 30,
     /// The metadata group as its leader sees it.
     Quorum = 31,
     /// Adds or removes a voter of the metadata group.
     ChangeVoters = 32,
+    /// A node's metadata log, for the rebuild of the quorum.
+    SurveyMetadata = 33,
+    /// The metadata at the end of that log.
+    SalvageMetadata = 34,
+    /// Makes a node reject lost nodes for good.
+    GiveUp = 35,
+    /// Makes a node the only voter of the metadata group.
+    RebuildQuorum = 36,
     /// A node whose disk is full, or no longer is, sends its report and gets the receiver's.
     DiskReport = 45,
     /// A node whose disk is slow sends its lag and gets the receiver's.
@@ -134,6 +144,10 @@ methods! {
     BegunEnd = 211,
     /// Writes a transaction's markers with the time of its decision.
     WriteMarkersAt = 212,
+    /// A page of a coordinator's committed offsets, for a backup's manifest.
+    ManifestGroups = 213,
+    /// The offsets of partitions and of their uploads, for a backup's manifest.
+    ManifestPartitions = 214,
     /// The progress of mirrors.
     LinkProgress = 220,
     /// Commits the group offsets that a link copies.
@@ -144,6 +158,8 @@ methods! {
     LinkNotices = 223,
     /// Summaries of batches, which the reversal of a link compares.
     LinkListing = 224,
+    /// The committed offsets of groups, which the reversal of a link compares.
+    LinkOffsets = 225,
     /// A shard's traffic, for the balancer.
     MeasureLoad = 240,
     /// The balancer's state.

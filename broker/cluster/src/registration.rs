@@ -141,7 +141,8 @@ impl Registration {
                 tracing::warn!(
                     voters = voters.join(","),
                     "waiting for a majority of the metadata voters; check that they are running \
-                     and that these are the addresses of their controller listeners"
+                     and that these are the addresses of their controller listeners; if they \
+                     are lost for good, see `millrace cluster recover --help`"
                 );
             }
             sleep(RETRY_AFTER).await;
@@ -309,16 +310,8 @@ impl Registration {
 
     /// The other nodes that this node knows. Also sets their peer addresses where missing.
     fn contacts(&self) -> BTreeSet<NodeId> {
-        let Some(connections) = self.peers.connections() else { return BTreeSet::new() };
         let image = self.writer.latest();
-        for (id, node) in &image.nodes {
-            if let Some(peering) = &node.peering
-                && connections.node_state(id.0).is_none()
-                && *id != image.node
-            {
-                connections.set_node(id.0, crate::peers::address_of(peering));
-            }
-        }
+        self.peers.add_unknown_nodes(&image);
         let voters = self.shard.node.config.quorum.voters.iter().map(|voter| NodeId(voter.node_id));
         let clustered =
             image.nodes.iter().filter(|(_, node)| node.peering.is_some()).map(|(id, _)| *id);
@@ -431,8 +424,8 @@ impl Registration {
         let (dir, me) = (self.shard.node.config.data_dir.display(), self.shard.node.node_id().0);
         match rejected {
             Rejection::ForeignCluster => Err(JoinRejection::Foreign(format!(
-                "{dir} belongs to another cluster than {who}; name the voters of its own cluster \
-                 or use an empty directory"
+                "{dir} belongs to another cluster than {who}; name the voters of its own cluster, \
+                 or keep this directory and use a new one"
             ))),
             Rejection::UsedNodeId => Err(JoinRejection::Permanent(format!(
                 "node.id={me} is used by a node with another data directory than {dir}; choose \

@@ -9,6 +9,7 @@ use crate::disk_progress::DiskProgress;
 use crate::entry_admission::EntryAdmission;
 use crate::exclusion::Exclusion;
 use crate::formation::ClusterFormation;
+use crate::given_up::GivenUp;
 use crate::health::{Health, Prober, RestartCheck};
 use crate::isr_monitor::IsrTracker;
 use crate::leader_announcer::LeaderAnnouncer;
@@ -65,6 +66,8 @@ pub struct ClusterShard {
     pub restart_check: Rc<RestartCheck>,
     /// Surveys replicas for unclean elections.
     pub surveyor: Rc<Surveyor>,
+    /// The lost nodes that a rebuild of the metadata quorum has given up.
+    pub given_up: Rc<GivenUp>,
     /// Handles the events of the layer below, once the wiring connects it.
     pub events: Rc<ReplicaEvents>,
     pub(crate) prober: Rc<Prober>,
@@ -108,6 +111,7 @@ impl ClusterShard {
             ReplicaEvents::new(shard, &peers, &writer, &quorum, &liveness, &formation, &leaders);
         let unclean = UncleanElector::new(shard, images, &peers, &writer);
         let prober = Prober::new(replicas, &peers, &transfers);
+        let given_up = GivenUp::new(shard, &peers);
         Rc::new(ClusterShard {
             replicas: replicas.clone(),
             leases: Leases::new(shard, &peers, &writer),
@@ -122,12 +126,13 @@ impl ClusterShard {
                 &quorum,
             ),
             peer_failures: PeerFailures::new(raft, &peers, &writer, &isr, &prober),
-            health: Health::new(shard, images, raft, &peers, &writer, &upgrades, &prober),
+            health: Health::new(replicas, &quorum, &peers, &writer, &upgrades, &prober),
             restart_check: RestartCheck::new(replicas, &peers, &prober),
             startup: Startup::new(shard, images, raft, &peers, &writer, &registration, &upgrades),
             driver: ReassignmentDriver::new(shard, images, &peers, &writer, &unclean),
             surveyor: Surveyor::new(shard, images, &peers),
-            exclusion: Exclusion::new(shard, images, raft, &peers),
+            exclusion: Exclusion::new(shard, images, raft, &peers, &given_up),
+            given_up,
             disk_progress: DiskProgress::new(replicas, &peers, &transfers),
             events,
             prober,

@@ -11,16 +11,21 @@
 //! - `voters.rs`: adding and removing metadata voters;
 //! - `maintenance.rs`: whether a node can be stopped; `leader_moves.rs`: other leaders for single
 //!   partitions;
+//! - [`health`]: problems and their next steps; `majority.rs`: how many nodes a group needs;
 //! - `upgrade.rs`: finalizing a format version;
 //! - `redundancy.rs`: the intended numbers of voters and replicas;
+//! - [`unclean`], [`lost_quorum`]: what continues after nodes are lost;
 //! - `retirement.rs`: Raft groups without partitions;
 //! - [`reassignment`]: when a partition is sealed, unsealed, or adopted by its new group.
 #![forbid(unsafe_code)]
 
 mod admission;
 mod change;
+pub mod health;
 mod leader_moves;
+pub mod lost_quorum;
 mod maintenance;
+mod majority;
 pub mod reassignment;
 mod redundancy;
 mod registration;
@@ -38,6 +43,7 @@ pub use maintenance::{
     MaintenanceError, MaintenanceStatus, MetadataVoters, NeedsMaintenanceNodes,
     check_spares_maintenance, disable_maintenance, enable_maintenance,
 };
+pub use majority::{has_majority, needed_in_maintenance};
 pub use redundancy::{QuorumSize, intent_record, regaining_partitions, restore_replication};
 pub use registration::{form_cluster, register};
 pub use retirement::{GroupRetirement, retire_groups};

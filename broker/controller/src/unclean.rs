@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use metadata::{
     FormatVersion, Image, MetadataRecord, NodeId, PartitionId, Placer, RaftGroupId,
-    RedundancyRecord, TopicId, UncleanRecord,
+    RedundancyRecord, SCHEMAS_TOPIC, TopicId, UncleanRecord,
 };
 use serde::{Deserialize, Serialize};
 
@@ -58,8 +58,17 @@ pub enum RecoveryError {
     SurvivorDown { node: i32, partition: String },
     #[error("node {node} did not describe its replicas; try again")]
     NoResponse { node: i32 },
-    #[error("the metadata quorum has no leader; if its majority is lost, use `millrace recover`")]
+    #[error(
+        "the metadata quorum has no leader; start the voters that are down, or name them as lost too"
+    )]
     NoQuorum,
+    #[error(
+        "node {node} does not respond and may have the most complete metadata; start it with this \
+         release, or name it as lost too"
+    )]
+    Silent { node: i32 },
+    #[error("node {node} still leads the metadata quorum, which is therefore not rebuilt")]
+    Led { node: i32 },
 }
 
 /// The most complete of several replicas. As in a Raft election the later term wins, because it
@@ -89,20 +98,35 @@ pub fn lacks_majority(image: &Image, group: RaftGroupId) -> bool {
     2 * voters.iter().filter(|node| image.is_live(**node)).count() <= voters.len()
 }
 
+/// Whether a recovery looks for the partition's records in the object store. An older node would
+/// continue without them.
+pub fn may_be_stored(image: &Image, id: PartitionId) -> bool {
+    let has_store =
+        image.remote_directory.is_some() && image.format_version() >= FormatVersion::V12;
+    image.topic_by_id(id.topic).filter(|topic| has_store && !topic.internal).is_some_and(|topic| {
+        let tiering = topic.config.tiering;
+        tiering.is_enabled || tiering.backup_interval_ms.is_some() || *topic.name == *SCHEMAS_TOPIC
+    })
+}
+
+/// Checks that the metadata can record the expulsion of `lost`.
+pub(crate) fn check_known(image: &Image, lost: &BTreeSet<NodeId>) -> Result<(), RecoveryError> {
+    if image.format_version() < FormatVersion::V9 {
+        return Err(RecoveryError::FormatVersion);
+    }
+    let is_unknown =
+        |id: &&NodeId| !image.nodes.contains_key(*id) && !image.removed.contains_key(*id);
+    lost.iter().find(is_unknown).map_or(Ok(()), |id| Err(RecoveryError::Unknown { node: id.0 }))
+}
+
 /// The partitions that can never have a majority again without `lost`, and have no election.
 ///
 /// # Errors
 /// [`RecoveryError`] if the nodes cannot be given up now.
 pub fn stranded(image: &Image, lost: &BTreeSet<NodeId>) -> Result<Vec<PartitionId>, RecoveryError> {
-    if image.format_version() < FormatVersion::V9 {
-        return Err(RecoveryError::FormatVersion);
-    }
-    for id in lost {
-        if image.is_live(*id) {
-            return Err(RecoveryError::Alive { node: id.0 });
-        } else if !image.nodes.contains_key(id) && !image.removed.contains_key(id) {
-            return Err(RecoveryError::Unknown { node: id.0 });
-        }
+    check_known(image, lost)?;
+    if let Some(node) = lost.iter().find(|node| image.is_live(**node)) {
+        return Err(RecoveryError::Alive { node: node.0 });
     }
     let is_lost = |node: NodeId| lost.contains(&node) || image.is_expelled(node);
     let mut found = Vec::new();
@@ -210,4 +234,4 @@ fn regain(image: &Image, partitions: impl Iterator<Item = PartitionId>) -> Vec<M
 }
 
 #[cfg(test)]
-mod tests;
+pub(crate) mod tests;

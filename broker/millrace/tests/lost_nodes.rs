@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 use std::process::{Command, Output};
 
-use client::{Assigned, Client};
+use client::{Assigned, Client, Recovery};
 use protocol::messages::elect_leaders_request::TopicPartitions;
 use protocol::messages::{ElectLeadersRequest, TopicName};
 use protocol::{ErrorCode, StrBytes};
@@ -131,6 +131,60 @@ fn partitions_continue_from_their_survivors_and_the_lost_voters_never_return() {
     succeeds(&site.recover("4,5", &["--allow-data-loss"]));
     let message = site.all[3].rejected(&site.quorum);
     assert!(message.contains("expelled"), "{message}");
+}
+
+#[test]
+fn a_lost_metadata_majority_is_rebuilt_only_through_a_data_directory_and_keeps_every_survivor() {
+    let mut site = Site::start(3);
+    site.create_on("stranded", &[2, 3, 4]);
+    site.create_on("serving", &[4, 5, 2]);
+    let message = sentence(site.recover("2,3", &["--allow-data-loss"]));
+    assert!(message.contains("node 2 is alive"), "{message}");
+    let paused = Vec::from_iter(site.nodes.drain(1..3));
+    paused.iter().for_each(Node::pause);
+
+    let request = Recovery { lost_nodes: vec![2, 3], executes: true, recreates_empty: false };
+    let (code, _) = site.client().recover(&request).expect("a response").expect("a report");
+    assert_eq!(code, ErrorCode::NotController.code());
+    let of_lost_node = site.all[1].home.join("data").display().to_string();
+    let rejected = site.recover("2,3", &["--allow-data-loss", "--data-dir", &of_lost_node]);
+    assert!(sentence(rejected).contains("needs write access"));
+    assert!(sentence(site.recover("2,3", &[])).contains("--allow-data-loss"));
+
+    succeeds(&site.recover("2,3", &["--allow-data-loss"]));
+    assert_exit_when_resumed(paused);
+    for topic in ["stranded", "serving"] {
+        assert_eq!(BTreeSet::from_iter(site.replicas(topic)), BTreeSet::from([1, 4, 5]));
+        assert_eq!(read(&site.all[4], topic), (0..10).collect());
+    }
+}
+
+#[test]
+fn survivors_that_have_restarted_without_any_voter_are_recovered_once_all_of_them_run() {
+    let mut site = Site::start(3);
+    site.create_on("t", &[1, 2, 5]);
+    site.nodes.drain(..).for_each(Node::kill);
+    // The command uses the first place.
+    site.all.rotate_left(3);
+    let dir = site.all[0].home.join("data").display().to_string();
+    let recover = || site.recover("1,2,3", &["--allow-data-loss", "--data-dir", &dir]);
+    let (first, log) = Node::spawn_listening(site.all[0].command(&site.quorum, &[]));
+    log.wait_for("waiting for a majority");
+    let message = String::from_utf8_lossy(&recover().stderr).into_owned();
+    assert!(message.contains("node 5 does not respond"), "{message}");
+    let second = site.all[1].spawn(&site.quorum);
+    eventually("the recovery", || recover().status.success().then_some(()));
+    let _nodes = [first.ready(), second.ready()];
+    assert_eq!(read(&site.all[0], "t"), (0..10).collect());
+}
+
+#[test]
+fn a_plan_that_can_lose_nothing_needs_no_flag() {
+    let mut site = Site::start(3);
+    site.create_on("degraded", &[4, 2, 3]);
+    site.kill_4_and_5();
+    succeeds(&site.recover("4,5", &[]));
+    assert_eq!(BTreeSet::from_iter(site.replicas("degraded")), BTreeSet::from([1, 2, 3]));
 }
 
 #[test]

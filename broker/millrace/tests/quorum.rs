@@ -379,9 +379,9 @@ fn one_of_three_nodes_recovers_after_the_others_are_permanently_lost() {
     let outcome = left.recover(&quorum, &[]);
     assert!(!outcome.status.success(), "without the flag nothing is done");
     let text = String::from_utf8(outcome.stdout).expect("text");
-    assert!(text.contains("nodes 1, 2") && text.contains("--yes-lose-data"), "{text}");
+    assert!(text.contains("nodes 1, 2") && text.contains("--allow-data-loss"), "{text}");
     assert!(text.contains("no replica here: elsewhere-"), "{text}");
-    assert!(left.recover(&quorum, &["--yes-lose-data"]).status.success());
+    assert!(left.recover(&quorum, &["--allow-data-loss"]).status.success());
     let survivor = left.start(&quorum);
     assert_eq!(members(left), (BTreeSet::from([3]), BTreeSet::new()));
     assert_eq!(brokers(left), [(3, false)]);

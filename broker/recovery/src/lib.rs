@@ -12,6 +12,7 @@
 //! | `offline` | isolates a replica whose files fail, and rebuilds it |
 //! | `drives` | failed drives, refills, and relocations between drives |
 //! | `peer_reads` | serves consumers from another replica meanwhile |
+//! | `quorum` | rebuilds a metadata quorum that has lost its majority |
 #![forbid(unsafe_code)]
 
 mod catch_up;
@@ -21,9 +22,12 @@ mod job;
 mod offline;
 mod parts;
 mod peer_reads;
+mod quorum;
 mod reassignment;
 mod repair;
 
 pub use copy::{CopyError, RemoteLogSource, RemoteMark};
 pub use drives::{DriveContents, Leftovers, Need};
 pub use parts::Recovery;
+pub use quorum::QuorumSurveyor;
+pub use reassignment::ElectedReplica;

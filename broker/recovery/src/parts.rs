@@ -4,6 +4,7 @@ use std::any::Any;
 use std::rc::Rc;
 
 use cluster::ClusterShard;
+use metadata::METADATA_SHARD;
 use replica::Hook;
 use runtime::task::{self, Class};
 
@@ -13,6 +14,7 @@ use crate::drives::{DriveContents, DriveFailures, Leftovers, Refill, Relocator};
 use crate::job::spawn_recovery;
 use crate::offline::{OfflineAnnouncer, OfflineMonitor, OfflineReplicas, Rebuilder, UnusedSpills};
 use crate::peer_reads::PeerReads;
+use crate::quorum::{QuorumRebuilder, QuorumSurveyor, RequestFiles};
 use crate::reassignment::{AddingReplicas, SealResponder, UncleanResponder};
 use crate::repair::Repairer;
 
@@ -24,6 +26,10 @@ pub struct Recovery {
     pub drive_contents: Rc<DriveContents>,
     /// For tiered storage to fill.
     pub remote_logs: Hook<dyn RemoteLogSource>,
+    /// Plans the rebuild of the metadata quorum.
+    pub quorum: Rc<QuorumSurveyor>,
+    /// Only on the metadata shard.
+    requests: Option<Rc<RequestFiles>>,
     offers: Rc<SnapshotOffers>,
     adding: Rc<AddingReplicas>,
     announcer: Rc<OfflineAnnouncer>,
@@ -49,8 +55,10 @@ impl Recovery {
         let announcer = OfflineAnnouncer::new(cluster);
         let unused_spills = UnusedSpills::new(replicas);
         let leftovers = Leftovers::new(replicas, &unused_spills);
+        let quorum = QuorumSurveyor::new(cluster, &paged);
         Recovery {
             driven: vec![
+                QuorumRebuilder::new(cluster, &quorum),
                 CopySource::new(cluster, &throttle, &repairer),
                 StateSource::new(cluster),
                 CatchUp::new(cluster, &offers, &partition_copier, &paged, &offline),
@@ -71,6 +79,9 @@ impl Recovery {
             ],
             drive_contents: DriveContents::new(replicas),
             remote_logs: partition_copier.remote_logs.clone(),
+            requests: (replicas.shard.id == METADATA_SHARD)
+                .then(|| RequestFiles::new(cluster, &quorum)),
+            quorum,
             leftovers,
             offers,
             adding,
@@ -84,6 +95,9 @@ impl Recovery {
         task::spawn(Class::Latency, self.offers.clone().run_count_loop()).detach();
         spawn_recovery(self.adding.clone().run_copy_loop());
         self.announcer.start();
+        if let Some(requests) = self.requests.clone() {
+            task::spawn(Class::Background, requests.run_request_loop()).detach();
+        }
     }
 
     #[cfg(test)]

@@ -35,7 +35,8 @@
 //! | `cache.rs`, `loader.rs` | the cache of indexes and blocks, and read-ahead |
 //! | `read.rs`, `lookup.rs` | Fetch and ListOffsets |
 //! | `backup/` | uploads of partitions that are not tiered, and of open segments |
-//! | `catalog/` | owns the cluster's directory, and writes the catalogs for a restore |
+//! | `remains/` | continues a partition from the store after its replicas are lost |
+//! | `catalog/` | owns the cluster's directory, and writes the catalogs and manifests for a restore |
 #![forbid(unsafe_code)]
 
 mod audit;
@@ -55,6 +56,7 @@ mod peer_copy;
 mod read;
 mod reindex;
 mod release;
+mod remains;
 mod retention;
 mod salvage;
 mod schedule;
@@ -67,8 +69,9 @@ mod window;
 
 pub use backup::{AuditRequest, BackupStatus, Destination, backup_statuses, request_uploads};
 pub use catalog::{
-    CatalogWriter, CustodyError, SecretsState, confirm_store, remove_unknown_objects, secrets_key,
-    stored_secrets, unknown_objects, write_catalogs,
+    CatalogWriter, CustodyError, ManifestDemand, SecretsState, StoredPoints, confirm_store,
+    purge_deleted_topic, remove_unknown_objects, restore_points, secrets_key, stored_secrets,
+    unknown_objects, write_catalogs,
 };
 pub use shard::TieringShard;
 pub use state::decode_remote_log;

@@ -12,13 +12,14 @@ use context::Images;
 use futures_util::future::LocalBoxFuture;
 use local_store::log::LeaderEpochs;
 use metadata::{FormatVersion, PartitionId};
-use recovery::{CopyError, RemoteLogSource, RemoteMark};
+use recovery::{CopyError, ElectedReplica, RemoteLogSource, RemoteMark};
 use remote_log::{RemoteUpdate, SegmentName};
 use replica::{Partition, Partitions};
 use rpc::PeerId;
 use runtime::Mutant;
 use serde::{Deserialize, Serialize};
 
+use crate::remains::Downloader;
 use crate::scheduler::Scheduler;
 use crate::state::{RemoteState, change_remote};
 
@@ -69,6 +70,7 @@ pub(crate) struct RemoteLogCopier {
     pub partitions: Partitions,
     pub peers: Rc<Peers>,
     pub scheduler: Rc<Scheduler>,
+    pub downloader: Rc<Downloader>,
 }
 
 impl RemoteLogCopier {
@@ -86,6 +88,13 @@ impl RemoteLogSource for RemoteLogCopier {
         mark: RemoteMark,
     ) -> LocalBoxFuture<'a, Result<LeaderEpochs, CopyError>> {
         Box::pin(copy_remote_log(self, source, partition, mark))
+    }
+
+    fn download<'a>(
+        &'a self,
+        replica: &'a mut ElectedReplica,
+    ) -> LocalBoxFuture<'a, Result<(), CopyError>> {
+        Box::pin(self.downloader.download(replica))
     }
 }
 

@@ -21,6 +21,7 @@ use crate::peer_copy::RemoteLogCopier;
 use crate::read::RemoteReader;
 use crate::reindex::Reindexer;
 use crate::release::Releaser;
+use crate::remains::Downloader;
 use crate::salvage::Salvage;
 use crate::schedule::Schedule;
 use crate::scheduler::Scheduler;
@@ -51,14 +52,16 @@ impl TieringShard {
         let search = part!(TimestampSearch: images, store, loader);
         let reader = Rc::new(part!(RemoteReader: shard, partitions, loader; search: search));
         let peers = &cluster.peers;
-        let copier = Rc::new(part!(RemoteLogCopier: images, partitions, peers, scheduler));
+        let downloader = Downloader::new(store, peers);
+        let copier =
+            Rc::new(part!(RemoteLogCopier: images, partitions, peers, scheduler, downloader));
         copier.register_calls();
         observers.add(&scheduler);
         replicas.cold_logs.set(Rc::downgrade(&scheduler) as _);
         replicas.cold_reader.set(Rc::downgrade(&reader) as _);
         remote_logs.set(Rc::downgrade(&copier) as _);
         let catalog =
-            CatalogWriter::new(groups, checkpointer, &cluster.metadata_writer, &scheduler);
+            CatalogWriter::new(groups, checkpointer, &cluster.metadata_writer, peers, &scheduler);
         TieringShard { catalog, _reader: reader, _copier: copier }
     }
 }

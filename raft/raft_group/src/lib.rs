@@ -28,6 +28,7 @@ mod group_proposals;
 mod group_pump;
 mod group_replica_acks;
 mod group_responses;
+mod group_restart;
 mod group_retention;
 mod group_snapshot;
 mod group_state;

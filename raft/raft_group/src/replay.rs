@@ -31,7 +31,7 @@ use crate::{
 };
 
 /// The number of terms that a forced recovery skips.
-const RECOVERY_TERMS: u64 = 1000;
+pub(crate) const RECOVERY_TERMS: u64 = 1000;
 
 /// A group recovered from a stream. It is `Send`, so any shard can add it.
 #[derive(Debug)]

@@ -429,7 +429,7 @@ impl<W: FrameLog> RaftShard<W> {
         self.work.notify_one();
     }
 
-    fn change(
+    pub(crate) fn change(
         &self,
         change: impl FnOnce(&mut ShardState, &W) -> Result<(), GroupError>,
     ) -> Result<(), GroupError> {

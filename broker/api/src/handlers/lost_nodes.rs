@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 
 use cluster::unclean::{RecoveryError, recover, stranded};
-use cluster::{Choice, RecoveryPlan, Survivor, TransactionFate, regaining_partitions};
+use cluster::{Choice, RecoveryPlan, Stored, Survivor, TransactionFate, regaining_partitions};
 use metadata::{Image, NodeId, PartitionId, Redundancy};
 use protocol::ErrorCode;
 use protocol::messages::ElectLeadersResponse;
@@ -17,12 +17,15 @@ use crate::request_context::Cluster;
 
 /// The most nodes that one request may name.
 const NODES_MAX: usize = 1_000;
+/// A client gets the plan of a rebuild, but cannot execute it.
+const NEEDS_REBUILD: &str = "the metadata quorum has lost its majority; run `millrace cluster \
+                             recover` of this release on the host of a surviving node";
 
 type Failure = (ErrorCode, String);
 
 pub(super) async fn handle(cluster: &Cluster<'_>, recovery: Recovery) -> ElectLeadersResponse {
     let (code, report) = match run(cluster, recovery).await {
-        Ok(report) => (ErrorCode::None, report),
+        Ok(reported) => reported,
         Err((code, message)) => (code, json!({ "error": message }).to_string()),
     };
     let mut response = ElectLeadersResponse::default().with_error_code(code.code());
@@ -30,14 +33,19 @@ pub(super) async fn handle(cluster: &Cluster<'_>, recovery: Recovery) -> ElectLe
     response
 }
 
-async fn run(cluster: &Cluster<'_>, recovery: Recovery) -> Result<String, Failure> {
+async fn run(cluster: &Cluster<'_>, recovery: Recovery) -> Result<(ErrorCode, String), Failure> {
     if !(1..=NODES_MAX).contains(&recovery.lost_nodes.len()) {
         return Err((ErrorCode::InvalidRequest, format!("name 1 to {NODES_MAX} lost nodes")));
     }
     let lost: BTreeSet<NodeId> = recovery.lost_nodes.iter().copied().map(NodeId).collect();
+    let rebuild = cluster.shard().quorum_surveyor.report(lost.clone()).await;
+    if let Some(mut plan) = rebuild.map_err(failure)? {
+        plan["error"] = NEEDS_REBUILD.into();
+        return Ok((ErrorCode::NotController, compute(move || plan.to_string()).await));
+    }
+    let quorum = cluster.quorum_report().await.ok_or(RecoveryError::NoQuorum).map_err(failure)?;
     let image = cluster.image();
     stranded(&image, &lost).map_err(failure)?;
-    let quorum = cluster.quorum_report().await.ok_or(RecoveryError::NoQuorum).map_err(failure)?;
     // A fenced node cannot become a voter before the change is committed.
     let voter = quorum.voters.iter().find(|voter| lost.contains(&voter.node));
     if let Some(voter) = voter.filter(|_| recovery.executes) {
@@ -51,16 +59,20 @@ async fn run(cluster: &Cluster<'_>, recovery: Recovery) -> Result<String, Failur
         committed.await.map_err(|error| (error.code(), error.to_string()))?.map_err(failure)?;
     }
     let now = cluster.image();
-    Ok(compute(move || report(&image, &now, &plan).to_string()).await)
+    Ok((ErrorCode::None, compute(move || report(&image, &now, &plan).to_string()).await))
 }
 
 fn failure(error: RecoveryError) -> Failure {
     let code = match error {
         RecoveryError::FormatVersion => ErrorCode::UnsupportedVersion,
         RecoveryError::Unknown { .. } => ErrorCode::BrokerIdNotRegistered,
-        RecoveryError::Alive { .. } | RecoveryError::Votes { .. } => ErrorCode::InvalidRequest,
+        RecoveryError::Alive { .. } | RecoveryError::Votes { .. } | RecoveryError::Led { .. } => {
+            ErrorCode::InvalidRequest
+        }
         RecoveryError::SurvivorDown { .. } => ErrorCode::EligibleLeadersNotAvailable,
-        RecoveryError::NoResponse { .. } => ErrorCode::RequestTimedOut,
+        RecoveryError::NoResponse { .. } | RecoveryError::Silent { .. } => {
+            ErrorCode::RequestTimedOut
+        }
         RecoveryError::NoQuorum => ErrorCode::NotController,
     };
     (code, error.to_string())
@@ -73,7 +85,16 @@ fn report(image: &Image, now: &Image, plan: &RecoveryPlan) -> Value {
     let partition = |&Choice { id, from, survivor }: &Choice| {
         let replicas: Vec<i32> = image.voters(from).iter().map(|node| node.0).collect();
         let mut row = json!({ "topic": name(id), "partition": id.index, "replicas": replicas });
+        let stored = plan.stored.get(&id).copied().unwrap_or(Stored::Nothing);
+        if let Stored::Until(end) = stored {
+            row["store_end_offset"] = end.into();
+        }
         row["outcome"] = match survivor {
+            _ if stored == Stored::Unreadable => {
+                row["store_is_unreadable"] = true.into();
+                "offline"
+            }
+            Survivor::None if stored != Stored::Nothing => "continues",
             Survivor::Replica(node, survey) => {
                 // A node that has started since the loss has heard no leader of the group.
                 let heard = image.groups.get(&from).filter(|group| group.term > 0);

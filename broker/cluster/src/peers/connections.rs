@@ -10,8 +10,8 @@ use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use context::{ImageSubscriber, Sharded};
 use metadata::{
-    ImageDelta, METADATA_GROUP, METADATA_SHARD, NodeId, PartitionId, PartitionPlacement, Peering,
-    RaftGroupId, hosting_shard,
+    Image, ImageDelta, METADATA_GROUP, METADATA_SHARD, NodeId, PartitionId, PartitionPlacement,
+    Peering, RaftGroupId, hosting_shard,
 };
 use rpc::{Handler, NodeAddress, PeerId};
 use runtime::net::TcpListener;
@@ -73,6 +73,18 @@ impl Peers {
         let mut replicas: Vec<PeerId> = voters.filter_map(on_shard).collect();
         replicas.sort_by_key(|replica| !image.is_live(NodeId(replica.node)));
         replicas
+    }
+
+    /// Sets the missing addresses of the nodes in an image that is not published.
+    pub fn add_unknown_nodes(&self, image: &Image) {
+        let Some(connections) = self.connections() else { return };
+        for (id, node) in image.nodes.iter().filter(|(id, _)| **id != image.node) {
+            if let Some(peering) = &node.peering
+                && connections.node_state(id.0).is_none()
+            {
+                connections.set_node(id.0, address_of(peering));
+            }
+        }
     }
 
     /// Starts to accept connections. `known` has the nodes of the local metadata log.

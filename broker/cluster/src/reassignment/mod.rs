@@ -43,5 +43,6 @@ pub use driver::ReassignmentDriver;
 pub use survey::{Choice, RecoveryPlan, Surveyor, Survivor};
 pub(crate) use unclean::UncleanElector;
 pub use unclean_calls::{
-    SalvageReplicas, SettleTransactions, Settlement, SurveyReplicas, Surveyed, TransactionFate,
+    SalvageReplicas, SettleTransactions, Settlement, Stored, SurveyReplicas, SurveyStore, Surveyed,
+    TransactionFate,
 };

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use context::{Images, ShardContext};
 use controller::unclean::{
-    Election, RecoveryError, ReplicaSurvey, candidates, most_complete, stranded,
+    Election, RecoveryError, ReplicaSurvey, candidates, may_be_stored, most_complete, stranded,
 };
 use futures_util::future::LocalBoxFuture;
 use metadata::{Image, METADATA_SHARD, NodeId, PartitionId, RaftGroupId};
@@ -16,7 +16,9 @@ use runtime::task::yield_if_slice_used;
 use runtime::time::{Instant, sleep};
 
 use super::calls::{Host, ask_all, host_of};
-use super::unclean_calls::{SettleTransactions, SurveyReplicas, Surveyed, TransactionFate};
+use super::unclean_calls::{
+    SettleTransactions, Stored, SurveyReplicas, SurveyStore, Surveyed, TransactionFate,
+};
 use crate::peers::Peers;
 
 /// How long replicas may take to describe themselves, as after a restart or the loss of a leader.
@@ -59,6 +61,8 @@ impl Choice {
 pub struct RecoveryPlan {
     /// The partitions that have lost their majority for good.
     pub stranded: Vec<Choice>,
+    /// What the object store adds to those that are tiered or backed up.
+    pub stored: BTreeMap<PartitionId, Stored>,
     /// The elections for them.
     pub elections: Vec<Election>,
     pub transactions: Vec<TransactionFate>,
@@ -76,8 +80,8 @@ impl Surveyor {
         Rc::new(Surveyor { shard: shard.clone(), images: images.clone(), peers: peers.clone() })
     }
 
-    /// Plans the recovery from `lost`. With `recreates`, a partition without any survivor begins
-    /// again empty, unless it is tiered: its objects have those offsets.
+    /// Plans the recovery from `lost`. With `recreates`, a partition of which nothing survives
+    /// begins again empty.
     ///
     /// # Errors
     /// [`RecoveryError`].
@@ -88,15 +92,21 @@ impl Surveyor {
     ) -> Result<RecoveryPlan, RecoveryError> {
         let image = self.images.current();
         let stranded = self.choose(&image, &stranded(&image, lost)?).await;
+        let stored = self.survey_store(&image, &stranded).await;
         let live: Vec<NodeId> = image.live_nodes().map(|(node, _)| *node).collect();
         let (mut spare, mut elections) = (live.iter().copied().cycle(), Vec::new());
         for choice @ &Choice { id, from, survivor } in &stranded {
             let topic = image.topic_by_id(id.topic);
+            let begins = match stored.get(&id) {
+                Some(Stored::Unreadable) => continue,
+                Some(Stored::Until(_)) => true,
+                Some(Stored::Nothing) => recreates,
+                // Before format version 12 the objects of a tiered partition are not looked for.
+                None => recreates && topic.is_some_and(|it| !it.config.wants_cold_log()),
+            };
             match survivor {
                 Survivor::Silent(node) => return Err(RecoveryError::NoResponse { node: node.0 }),
-                Survivor::None
-                    if recreates && topic.is_some_and(|it| !it.config.wants_cold_log()) =>
-                {
+                Survivor::None if begins => {
                     elections.extend(spare.next().map(|node| Election { id, from, node }));
                 }
                 Survivor::Replica(..) | Survivor::Offline(_) | Survivor::None => {
@@ -112,7 +122,20 @@ impl Surveyor {
             let silent = |_| RecoveryError::NoResponse { node: image.node.0 };
             transactions = settlement.map_err(silent)?.transactions;
         }
-        Ok(RecoveryPlan { stranded, elections, transactions })
+        Ok(RecoveryPlan { stranded, stored, elections, transactions })
+    }
+
+    async fn survey_store(&self, image: &Image, all: &[Choice]) -> BTreeMap<PartitionId, Stored> {
+        let end = |choice: &Choice| match choice.survivor {
+            Survivor::Replica(_, survey) => Some((choice.id, survey.end)),
+            Survivor::None => Some((choice.id, 0)),
+            Survivor::Offline(_) | Survivor::Silent(_) => None,
+        };
+        let asked =
+            Vec::from_iter(all.iter().filter(|it| may_be_stored(image, it.id)).filter_map(end));
+        let response = self.peers.call_local(self.shard.id, SurveyStore(asked.clone())).await;
+        let response = response.unwrap_or_else(|_| vec![Stored::Unreadable; asked.len()]);
+        asked.into_iter().map(|(id, _)| id).zip(response).collect()
     }
 
     /// Surveys the live replicas of partitions.

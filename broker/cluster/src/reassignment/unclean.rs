@@ -7,7 +7,8 @@
 //! 2. **Begin**: one metadata record seals the partition and reassigns it to a group whose only
 //!    voter is that replica. The replica's node takes no message of the old group until the
 //!    election ends, so its Raft log stays as it is.
-//! 3. **Salvage**: the replica applies the partition's batches from that log, committed or not,
+//! 3. **Salvage**: after lost nodes, the replica first takes what only the object store has. It
+//!    then applies the partition's batches from that log, committed or not,
 //!    and writes a checkpoint (`broker/replica/src/apply/salvage.rs`).
 //! 4. **Settle**: the transactions in doubt are ended, before any client or coordinator can reach
 //!    the partition.

@@ -72,3 +72,23 @@ pub struct TransactionFate {
     /// A surviving decision or marker gives the outcome. Otherwise it is aborted for lack of one.
     pub is_proven: bool,
 }
+
+/// Asks a shard of this node what the object store would add to replicas with these ends.
+#[derive(Debug, Serialize, Deserialize)]
+pub struct SurveyStore(pub Vec<(PartitionId, i64)>);
+
+impl PeerCall for SurveyStore {
+    const METHOD: Method = Method::SurveyStore;
+    type Response = Vec<Stored>;
+}
+
+/// The response to [`SurveyStore`] for one partition.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Stored {
+    /// No upload continues the replica.
+    Nothing,
+    /// The store has the records up to this offset.
+    Until(i64),
+    /// The store has failed.
+    Unreadable,
+}

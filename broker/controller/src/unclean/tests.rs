@@ -16,7 +16,7 @@ fn id(index: i32) -> PartitionId {
     PartitionId { topic: TOPIC, index }
 }
 
-fn nodes(ids: &[i32]) -> BTreeSet<NodeId> {
+pub(crate) fn nodes(ids: &[i32]) -> BTreeSet<NodeId> {
     ids.iter().copied().map(NodeId).collect()
 }
 
@@ -49,7 +49,7 @@ fn broker(node: i32) -> BrokerRecord {
 }
 
 /// Five nodes, of which 4 and 5 are fenced.
-fn image() -> Image {
+pub(crate) fn image() -> Image {
     let (config, _) = config::NodeConfig::from_properties("node.id=1\nlog.dirs=/x").unwrap();
     let mut image = Image::empty("c", NodeId(1), 1, Arc::new(config.values));
     let mut records = vec![MetadataRecord::FinalizeFormat { version: FormatVersion::V9 }];

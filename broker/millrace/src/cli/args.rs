@@ -28,7 +28,8 @@ enum Command {
     /// with `millrace.`).
     #[command(after_help = examples::START, group = source().required(true))]
     Start(StartArgs),
-    /// Continue a cluster from one surviving, stopped node after a majority is permanently lost.
+    /// Make one stopped node a cluster of its own. To keep all surviving nodes, use `cluster
+    /// recover`.
     #[command(after_help = examples::RECOVER, group = source().required(true))]
     Recover(RecoverArgs),
     /// Check this host, or with --config or --env a configuration, without starting a broker.
@@ -115,8 +116,8 @@ pub(super) struct RecoverArgs {
     pub sources: ConfigSources,
     /// Abandon all other nodes and any data that only they have. Without this flag, the command
     /// only reports what would be lost.
-    #[arg(long)]
-    pub yes_lose_data: bool,
+    #[arg(long, alias = "yes-lose-data")]
+    pub allow_data_loss: bool,
 }
 
 #[derive(clap::Args)]

@@ -12,7 +12,7 @@ pub(super) const START: &str = "Examples:
 
 pub(super) const RECOVER: &str = "Examples:
   millrace recover --config /etc/millrace/server.properties
-  millrace recover --config /etc/millrace/server.properties --yes-lose-data";
+  millrace recover --config /etc/millrace/server.properties --allow-data-loss";
 
 pub(super) const CHECK: &str = "Examples:
   millrace check --data /var/lib/millrace

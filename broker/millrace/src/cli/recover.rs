@@ -27,14 +27,14 @@ fn recover(args: &RecoverArgs) -> Result<bool, String> {
         return Err(format!("{} is not the data directory of a node", config.data_dir.display()));
     }
     let _lock = lock(&config.data_dir)?;
-    let survey = inspect(&config, args.yes_lose_data)?;
+    let survey = inspect(&config, args.allow_data_loss)?;
     super::logs::print_result(&survey);
     if survey.is_alone() {
         return Err("the cluster has no other nodes to abandon; nothing was changed".to_owned());
     }
-    if !args.yes_lose_data {
+    if !args.allow_data_loss {
         super::logs::print_result(
-            "nothing was changed; to continue without those nodes, add --yes-lose-data",
+            "nothing was changed; to continue without those nodes, add --allow-data-loss",
         );
         return Ok(false);
     }

@@ -344,6 +344,7 @@ async fn coordinate_boot(
         for result in join_all(started).await {
             result.map_err(BootError::Listen)?;
         }
+        shard.cluster.given_up.load().await.map_err(BootError::Metadata)?;
         shard.groups.start_topic_replication();
         shard.transactions.coordinators.start_topic_replication();
         shard.api.share.coordinators.start_topic_replication();

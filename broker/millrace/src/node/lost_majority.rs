@@ -1,5 +1,6 @@
 //! Recovery from the permanent loss of a majority: this node continues the cluster alone, from its
-//! local data.
+//! local data. `millrace cluster recover` keeps all survivors instead, but needs format version 9
+//! and a node that starts with its cluster's configuration.
 //!
 //! An operator runs `millrace recover` on the data directory of the stopped survivor, which only
 //! writes a marker file. At the next start, this node becomes the sole member of every Raft group
@@ -24,6 +25,7 @@ use std::rc::Rc;
 use std::sync::atomic::Ordering;
 
 use cluster::Change;
+use cluster::lost_quorum::takeover;
 use config::NodeConfig;
 use context::{DataDirError, Sharded, data_dir};
 use futures_util::future::join_all;
@@ -42,8 +44,6 @@ use crate::node::shard::Shard;
 const MARKER: &str = "goes-on-alone";
 /// Most partitions that the report lists by name.
 const NAMED_MAX: usize = 20;
-/// Producer ids to skip, because the lost nodes may have allocated them.
-const PRODUCER_IDS_SKIPPED: i64 = 1 << 32;
 
 /// A summary of the node's data, from which an operator decides whether to recover.
 #[derive(Debug)]
@@ -98,7 +98,7 @@ impl fmt::Display for RecoveryReport {
         writeln!(
             f,
             "lost: everything those nodes acknowledged after these entries; if another node \
-             survives, compare its entries and recover from the node that has more"
+             survives, start all survivors and use `millrace cluster recover`, which keeps them"
         )?;
         if !self.arriving.is_empty() {
             let (count, named) = count_and_names(&self.arriving);
@@ -276,7 +276,7 @@ fn records(image: &Image, copied: &BTreeMap<PartitionId, i32>) -> Vec<MetadataRe
     let mut image = image.clone();
     records.iter().for_each(|record| image.apply(record).expect("it was made for this image"));
     for (group, view) in &image.groups {
-        let is_mine = *group == METADATA_GROUP || view.voters.contains(&me);
+        let is_mine = *group != METADATA_GROUP && view.voters.contains(&me);
         if is_mine && *view.voters != [me] {
             records.push(MetadataRecord::ChangeRaftGroup { group: *group, voters: vec![me] });
         }
@@ -292,10 +292,7 @@ fn records(image: &Image, copied: &BTreeMap<PartitionId, i32>) -> Vec<MetadataRe
     let gone = unused.into_iter().filter(is_elsewhere);
     let end = |group| MetadataRecord::ChangeRaftGroup { group, voters: Vec::new() };
     records.extend(gone.map(end));
-    records.extend(others.into_iter().flat_map(|node| image.expulsion(node)));
-    // The lost nodes may have allocated producer ids that this node does not know about.
-    let next = image.next_producer_id.saturating_add(PRODUCER_IDS_SKIPPED);
-    records.push(MetadataRecord::ProducerIds { next });
+    records.extend(takeover(&image, &others.into_iter().collect(), me));
     records
 }
 

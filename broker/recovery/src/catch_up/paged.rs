@@ -21,8 +21,12 @@ use serde::{Deserialize, Serialize};
 
 use crate::copy::{CALL_TIMEOUT, CopyError};
 
-const PAGED_METHODS: [Method; 3] =
-    [Method::MetadataSnapshot, Method::DescribeGroup, Method::DescribePartition];
+const PAGED_METHODS: [Method; 4] = [
+    Method::MetadataSnapshot,
+    Method::DescribeGroup,
+    Method::DescribePartition,
+    Method::SalvageMetadata,
+];
 const PAGE_BYTES_MAX: usize = 512 << 10;
 const HEADER_BYTES: usize = 16;
 /// While a shard holds this much, it computes no further response.

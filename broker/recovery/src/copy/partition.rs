@@ -35,13 +35,14 @@ use super::throttle::{CopyThrottle, Side};
 use super::writer::CopyWriter;
 use crate::catch_up::SnapshotOffers;
 use crate::offline::OfflineReplicas;
+use crate::reassignment::ElectedReplica;
 use crate::repair::Repairer;
 
 /// Time limit of a throttleable reassignment round. During a longer one, partitions that had nearly
 /// caught up would start to lag again.
 const ROUND_MAX: Duration = Duration::from_secs(2);
 
-/// Gives a replica the list of remote segments that its source has; implemented by tiered storage.
+/// Gives a replica what the object store has of its partition; implemented by tiered storage.
 pub trait RemoteLogSource {
     /// Brings the partition's remote log up to the source's `mark`. This must precede a reset to
     /// the source's local start, whose checkpoint would otherwise record the uploaded records as
@@ -52,6 +53,12 @@ pub trait RemoteLogSource {
         partition: &'a Rc<Partition>,
         mark: RemoteMark,
     ) -> LocalBoxFuture<'a, Result<LeaderEpochs, CopyError>>;
+
+    /// Extends a replica whose peers are lost by the records that they have uploaded.
+    fn download<'a>(
+        &'a self,
+        replica: &'a mut ElectedReplica,
+    ) -> LocalBoxFuture<'a, Result<(), CopyError>>;
 }
 
 /// Copies whole partitions, for catch-up and for reassignments.
@@ -60,7 +67,7 @@ pub(crate) struct PartitionCopier {
     /// Catch-up copies one group at a time, and reassignments take turns with it.
     pub permit: Semaphore,
     pub skip_delays: Rc<SkipDelays>,
-    writer: Rc<CopyWriter>,
+    pub writer: Rc<CopyWriter>,
     copier: Rc<Copier>,
     throttle: Rc<CopyThrottle>,
     offers: Rc<SnapshotOffers>,

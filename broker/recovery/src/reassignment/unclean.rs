@@ -17,6 +17,7 @@ use runtime::task::yield_if_slice_used;
 use runtime::time::timeout;
 
 use super::copying::AddingReplicas;
+use super::downloads::Downloads;
 use crate::catch_up::SnapshotOffers;
 use crate::copy::PartitionCopier;
 use crate::repair::Repairer;
@@ -28,6 +29,7 @@ const WAIT_MAX: Duration = Duration::from_secs(2);
 pub(crate) struct UncleanResponder {
     adding: Rc<AddingReplicas>,
     copier: Rc<PartitionCopier>,
+    downloads: Rc<Downloads>,
     offers: Rc<SnapshotOffers>,
     repairer: Rc<Repairer>,
     images: Images,
@@ -50,6 +52,7 @@ impl UncleanResponder {
         let part = Rc::new(UncleanResponder {
             adding: adding.clone(),
             copier: copier.clone(),
+            downloads: Downloads::new(replicas, copier),
             offers: offers.clone(),
             repairer: repairer.clone(),
             images: replicas.images.clone(),
@@ -150,8 +153,11 @@ impl UncleanResponder {
                 false => self.offers.of(state.group()).is_none(),
             }
         };
-        let frozen: Vec<Option<Rc<Partition>>> =
-            asked.iter().map(|election| self.frozen(election).filter(is_ready)).collect();
+        let complete = |election: &ReassignmentRef| {
+            let partition = self.frozen(election).filter(is_ready)?;
+            self.downloads.ensure_complete(partition.id, election.sealed).then_some(partition)
+        };
+        let frozen: Vec<Option<Rc<Partition>>> = asked.iter().map(complete).collect();
         drop(no_copies);
         let ready: Vec<Rc<Partition>> = frozen.iter().flatten().cloned().collect();
         if ready.is_empty() {

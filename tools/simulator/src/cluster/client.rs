@@ -106,6 +106,10 @@ impl Client {
         response
     }
 
+    pub fn first_bootstrap_node(&self) -> usize {
+        self.bootstrap[0]
+    }
+
     /// Tries random nodes until one responds.
     pub async fn send_to_any<R: ApiRequest>(&mut self, request: &R) -> R::Response {
         loop {

@@ -224,9 +224,13 @@ fn start_clients(cluster: &Rc<Cluster>) -> Vec<Task<()>> {
 }
 
 #[cfg(test)]
+mod backup_tests;
+#[cfg(test)]
 mod cold_read_tests;
 #[cfg(test)]
 mod link_tests;
+#[cfg(test)]
+mod lost_pair_tests;
 #[cfg(test)]
 mod planned_work_tests;
 #[cfg(test)]

@@ -4,6 +4,8 @@
 //! This ends a run, because acknowledged records may be lost by design.
 
 pub mod operator;
+#[cfg(test)]
+pub mod pairs;
 mod records;
 mod scenario;
 

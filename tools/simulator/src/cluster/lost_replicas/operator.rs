@@ -48,24 +48,28 @@ pub async fn ask(client: &mut Client, lost: &[usize], executes: bool) -> (i16, V
 /// Does what `millrace cluster recover --recreate-empty` does, until the nodes are expelled and the
 /// elections have begun. Returns the plan that was executed.
 pub async fn recover(cluster: Rc<Cluster>, lost: Vec<usize>) -> Value {
-    let mut client = client(&cluster, &lost);
+    recover_with(client(&cluster, &lost), &lost).await
+}
+
+/// Like [`recover`], with a client of the caller's choice.
+pub async fn recover_with(mut client: Client, lost: &[usize]) -> Value {
     loop {
         sleep(POLL_INTERVAL).await;
-        let (code, mut report) = ask(&mut client, &lost, false).await;
+        let (code, mut report) = ask(&mut client, lost, false).await;
         if code == 0 {
-            remove_voters(&mut client, &lost).await;
+            remove_voters(&mut client, lost).await;
             let code;
-            (code, report) = ask(&mut client, &lost, true).await;
+            (code, report) = ask(&mut client, lost, true).await;
             if code == 0 {
                 return report;
             }
         }
-        cluster.last_missing.replace(report.to_string());
+        client.cluster.last_missing.replace(report.to_string());
     }
 }
 
 async fn remove_voters(client: &mut Client, lost: &[usize]) {
-    let node = (0..).find(|node| !lost.contains(node)).expect("a node survives");
+    let node = client.first_bootstrap_node();
     let Ok(quorum) = voters::describe(client, node).await else { return };
     for voter in quorum.current_voters {
         if lost.contains(&(voter.replica_id.0 as usize - 1)) {

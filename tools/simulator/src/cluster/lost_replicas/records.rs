@@ -21,6 +21,11 @@ impl Acknowledged {
         self.0.borrow().get(at).cloned().unwrap_or_default()
     }
 
+    #[cfg(test)]
+    pub fn partitions(&self) -> Vec<TopicPartition> {
+        self.0.borrow().keys().cloned().collect()
+    }
+
     /// Writes one record with a new value, and returns its offset.
     pub async fn write(&self, client: &mut Client, at: &TopicPartition) -> i64 {
         let cluster = client.cluster.clone();
@@ -45,7 +50,16 @@ impl Acknowledged {
 
 /// All records of a partition from its leader, each with the leader epoch of its batch.
 pub async fn read(client: &mut Client, at: &TopicPartition) -> BTreeMap<i64, (u64, i32)> {
-    let (mut found, mut next) = (BTreeMap::new(), 0);
+    read_from(client, at, 0).await
+}
+
+/// Like [`read`], from offset `next` on.
+pub async fn read_from(
+    client: &mut Client,
+    at: &TopicPartition,
+    mut next: i64,
+) -> BTreeMap<i64, (u64, i32)> {
+    let mut found = BTreeMap::new();
     loop {
         let leader = client.leader(at).await;
         let Some(data) = single_records::fetch(client, leader, -1, at, next).await else {

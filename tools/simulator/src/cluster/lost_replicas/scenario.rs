@@ -66,7 +66,7 @@ pub async fn run(cluster: &Rc<Cluster>) -> Result<bool, String> {
     Ok(true)
 }
 
-async fn within<T>(
+pub(super) async fn within<T>(
     cluster: &Cluster,
     what: &str,
     step: impl Future<Output = T>,
@@ -79,7 +79,7 @@ async fn within<T>(
     })
 }
 
-async fn placement(client: &mut Client) -> Placement {
+pub(super) async fn placement(client: &mut Client) -> Placement {
     let mut found = Placement::new();
     for (topic, partitions) in liveness::view(client.metadata().await) {
         for (index, partition) in (0..).zip(partitions) {
@@ -168,12 +168,8 @@ impl Scene<'_> {
         let live = self.survivors().len();
         let is_restored = |at: &TopicPartition, now: &[usize]| {
             let wanted = self.before.get(at).map_or(0, Vec::len);
-            // A tiered partition is not created again. With that feature most topics may be tiered.
-            let is_gone = cluster.has(Feature::Tiered)
-                && self.before[at].iter().all(|node| self.lost.contains(node));
-            is_gone
-                || (now.iter().all(|node| !self.lost.contains(node))
-                    && (now.len() >= wanted || wanted > live))
+            now.iter().all(|node| !self.lost.contains(node))
+                && (now.len() >= wanted || wanted > live)
         };
         let after = self.wait_for(&mut client, is_restored).await?;
         for at in &self.own {
@@ -342,13 +338,18 @@ impl Scene<'_> {
             true => cluster.nodes[*node].resume(),
             false => cluster.start(*node),
         });
-        for node in &self.lost {
-            within(cluster, "reject a lost node", cluster.nodes[*node].ended()).await?;
-            let reason = cluster.take_exit_error(*node).unwrap_or_default();
-            if !reason.contains("expelled") {
-                return Err(format!("lost node {node} returned, and exited with: {reason}"));
-            }
-        }
-        Ok(())
+        expect_expelled(cluster, &self.lost).await
     }
+}
+
+/// Waits until the nodes have exited because they are expelled.
+pub(super) async fn expect_expelled(cluster: &Cluster, lost: &[usize]) -> Result<(), String> {
+    for node in lost {
+        within(cluster, "reject a lost node", cluster.nodes[*node].ended()).await?;
+        let reason = cluster.take_exit_error(*node).unwrap_or_default();
+        if !reason.contains("expelled") {
+            return Err(format!("lost node {node} returned, and exited with: {reason}"));
+        }
+    }
+    Ok(())
 }

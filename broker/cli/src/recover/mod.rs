@@ -1,0 +1,7 @@
+//! `millrace cluster recover`: gives up lost nodes, and continues the cluster from what survives.
+
+mod command;
+mod plan;
+mod survivor;
+
+pub use command::{Args, run};

@@ -1,0 +1,170 @@
+//! Reads and prints the report of a recovery.
+
+use anyhow::Result;
+use serde_json::Value;
+
+use crate::output::{note, print_line, table};
+
+const TRANSACTION_STATE_TOPIC: &str = "__transaction_state";
+
+fn rows<'a>(report: &'a Value, key: &str) -> &'a [Value] {
+    report[key].as_array().map_or(&[], Vec::as_slice)
+}
+
+/// Whether anything continues without its majority.
+pub fn may_lose_records(plan: &Value) -> bool {
+    plan["quorum"].is_object() || !rows(plan, "partitions").is_empty()
+}
+
+/// What an operator has agreed to: each partition's outcome and node.
+pub fn choices(report: &Value) -> Vec<[&Value; 4]> {
+    let keys = ["topic", "partition", "outcome", "node"];
+    rows(report, "partitions").iter().map(|row| keys.map(|key| &row[key])).collect()
+}
+
+pub fn count(report: &Value, outcome: &str) -> usize {
+    rows(report, "partitions").iter().filter(|row| row["outcome"] == outcome).count()
+}
+
+pub fn cell(value: &Value) -> String {
+    match value {
+        Value::String(text) => text.clone(),
+        Value::Null => "-".to_owned(),
+        Value::Bool(is_true) => if *is_true { "yes" } else { "no" }.to_owned(),
+        Value::Array(values) => values.iter().map(cell).collect::<Vec<_>>().join(","),
+        Value::Number(_) | Value::Object(_) => value.to_string(),
+    }
+}
+
+/// What a partition continues from.
+fn source(row: &Value) -> String {
+    match (&row["node"], row["store_end_offset"].is_null()) {
+        (Value::Null, false) => "store".to_owned(),
+        (node, false) => format!("{node} and store"),
+        _ if !rows(row, "survivors").is_empty() => cell(&row["survivors"]),
+        (node, true) => cell(node),
+    }
+}
+
+fn loss(row: &Value) -> String {
+    let corruption = if row["has_corruption"] == true { "its corrupt segments, and " } else { "" };
+    let rest = match row["outcome"].as_str() {
+        Some("pending") if rows(row, "survivors").is_empty() => {
+            "all records that are not in the object store".to_owned()
+        }
+        Some("pending") => "the last records, if no survivor has them".to_owned(),
+        Some("continues") if !row["store_end_offset"].is_null() => {
+            format!("any records from offset {} on", row["store_end_offset"])
+        }
+        Some("continues") if row["high_watermark"] != row["end_offset"] => format!(
+            "any records from offset {} on; those from {} on are kept, but not known as committed",
+            row["end_offset"], row["high_watermark"]
+        ),
+        Some("continues") => format!("any records from offset {} on", row["end_offset"]),
+        Some("recreated") => "all records; begins again at offset 0".to_owned(),
+        Some("offline") if row["store_is_unreadable"] == true => {
+            "stays offline: bring the object store back, then repeat".to_owned()
+        }
+        Some("offline") => "stays offline: bring this replica back, then repeat".to_owned(),
+        _ => "stays offline: no replica survives".to_owned(),
+    };
+    format!("{corruption}{rest}")
+}
+
+/// A transaction coordinator that continues from a survivor retires all its transactional ids.
+fn forgotten_ids(plan: &Value) -> Option<String> {
+    let is_elected = |row: &&Value| {
+        row["topic"] == TRANSACTION_STATE_TOPIC
+            && (row["outcome"] == "continues" || row["outcome"] == "recreated")
+    };
+    let elected = rows(plan, "partitions").iter().filter(is_elected).count();
+    (elected > 0).then(|| {
+        format!(
+            "{elected} partitions of {TRANSACTION_STATE_TOPIC} forget all their transactional ids; \
+             restart the producers that then get INVALID_PRODUCER_ID_MAPPING"
+        )
+    })
+}
+
+pub fn show(plan: &Value, nodes: &str) -> Result<()> {
+    let (partitions, transactions) = (rows(plan, "partitions"), rows(plan, "transactions"));
+    let cells = |row: &Value, keys: &[&str]| Vec::from_iter(keys.iter().map(|key| cell(&row[key])));
+    if let Some(quorum) = plan.get("quorum") {
+        let [source, voter, kept] = ["source", "voter", "survivors"].map(|key| cell(&quorum[key]));
+        print_line(format!(
+            "the metadata quorum is rebuilt on node {voter} from the metadata of node {source}, and \
+             keeps nodes {kept}; metadata changes that none of them has received are lost"
+        ));
+    }
+    if partitions.is_empty() {
+        print_line(format!("no partition is left without a majority by nodes {nodes}"));
+    } else {
+        let keys = ["topic", "partition", "replicas"];
+        let verdict = |row: &Value| vec![source(row), cell(&row["was_in_sync"]), loss(row)];
+        let columns = ["topic", "partition", "replicas", "survivor", "was in sync", "may be lost"];
+        table(&columns, partitions.iter().map(|row| [cells(row, &keys), verdict(row)].concat()))?;
+    }
+    if !transactions.is_empty() {
+        print_line("");
+        let keys = [
+            "transactional_id",
+            "producer_id",
+            "topic",
+            "partition",
+            "first_offset",
+            "outcome",
+            "decided",
+        ];
+        let columns = [
+            "open transaction",
+            "producer",
+            "topic",
+            "partition",
+            "first offset",
+            "outcome",
+            "decided",
+        ];
+        table(&columns, transactions.iter().map(|row| cells(row, &keys)))?;
+    }
+    if let Some(sentence) = forgotten_ids(plan) {
+        print_line(sentence);
+    }
+    print_line(format!("nodes {nodes} can never rejoin with their data directories"));
+    Ok(())
+}
+
+pub fn summarize(report: &Value, nodes: &str) {
+    let continued = count(report, "continues") + count(report, "recreated");
+    print_line(format!("nodes {nodes} are expelled, and {continued} partitions have continued"));
+    let number = |key: &str| report[key].as_u64().unwrap_or(0);
+    let (lacking, regaining) = (number("lacking_replicas"), number("regaining_replicas"));
+    if regaining > 0 {
+        note(&format!("{regaining} partitions are getting new replicas"));
+    }
+    if lacking > regaining {
+        note(&format!(
+            "{} partitions lack replicas until more nodes join, or have room under millrace.node.partitions.max",
+            lacking - regaining
+        ));
+    }
+    if count(report, "lost") > 0 {
+        note("to let the partitions of which nothing survives begin again, add --recreate-empty");
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn the_plan_warns_of_the_coordinators_that_forget_their_transactional_ids() {
+        let row = |topic, outcome| json!({ "topic": topic, "outcome": outcome });
+        let mut rows = vec![row("t", "continues"), row(TRANSACTION_STATE_TOPIC, "lost")];
+        assert_eq!(forgotten_ids(&json!({ "partitions": rows })), None);
+        rows.push(row(TRANSACTION_STATE_TOPIC, "continues"));
+        let sentence = forgotten_ids(&json!({ "partitions": rows })).expect("a warning");
+        assert!(sentence.starts_with("1 partitions of __transaction_state forget"), "{sentence}");
+    }
+}
