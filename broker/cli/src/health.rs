@@ -1,25 +1,21 @@
-//! `millrace cluster health`: reports the problems of a cluster, and fails if there are any.
+//! `millrace cluster health`: prints a node's health report, and fails if it has problems.
 //!
-//! One node's metadata can be stale, so the command moves to a node that is current, confirms the
-//! metadata majority, and connects to every node that is listed as alive. It adds what the nodes
-//! report themselves. Their warnings are printed, and do not make the command fail.
+//! One node's view can be stale, so the command first moves to a node that is current. It adds only
+//! what no node can know: whether a client reaches the advertised addresses.
 
 use crate::cluster::POLL_INTERVAL;
 use crate::command::{Connect, Output};
-use crate::health_report::{HealthReport, Problem};
+use crate::health_of_older_node;
+use crate::health_report::fetch_health;
 use crate::output::{json, lines, list, note};
 use crate::progress;
 use anyhow::{Result, bail};
-use client::{
-    Client, ClientError, Connection, DiskSpace, ErrorCode, Health, Leadership, Node,
-    PartitionStatus, Partitions, Registered, Security,
-};
+use client::{Client, ClientError, Connection, DiskSpace, Health, Node, Partitions};
+use controller::health::{Finding, Report, Summary};
 use serde_json::{Value, json};
+use std::collections::BTreeSet;
 use std::thread;
 use std::time::{Duration, Instant};
-
-/// Nodes or partitions that a line of text names; JSON lists all of them.
-const EXAMPLES_MAX: usize = 10;
 
 #[derive(Debug, clap::Args)]
 pub struct Args {
@@ -30,283 +26,166 @@ pub struct Args {
     connect: Connect,
 }
 
-/// What the cluster reported.
-#[derive(Debug, Default)]
-struct Observation {
-    has_majority: bool,
-    nodes: usize,
-    fenced: Vec<i32>,
-    /// Brokers that are listed as alive and do not respond, and silent dedicated controllers.
-    unreachable: Vec<i32>,
+/// The result of one check.
+#[derive(Default)]
+struct Check {
+    /// Has all problems, not only those of availability.
+    summary: Summary,
+    warnings: Vec<Finding>,
+    probes: Probes,
+}
+
+/// What a client finds at the advertised addresses of the brokers that are not fenced.
+#[derive(Default)]
+pub struct Probes {
+    pub unreachable: Vec<i32>,
     /// Why the first unreachable broker cannot be reached.
     diagnosis: Option<String>,
-    low_on_space: Vec<i32>,
-    /// No problem, or a rolling restart could not wait for health before it ends the maintenance.
-    maintenance: Vec<i32>,
-    partitions: Vec<PartitionStatus>,
-    reported: HealthReport,
+    pub volumes: Vec<(i32, DiskSpace)>,
 }
 
 pub fn run(args: &Args) -> Result<()> {
     let target = args.connect.target()?;
     let spinner = progress::spinner("checking the cluster");
     let began = Instant::now();
-    let (seen, problems) = loop {
+    let check = loop {
         let client = Client::connect_with(&target.bootstrap, &target.security);
-        let (seen, problems) = match client.and_then(|mut client| observe(&mut client)) {
-            Ok(seen) => {
-                let problems = problems_in(&seen);
-                (seen, problems)
-            }
+        let check = match client.and_then(|mut client| Check::of(&mut client)) {
+            Ok(check) => check,
             Err(error @ ClientError::Address { .. }) => return Err(error.into()),
-            Err(error) => {
-                let (kind, message) = ("unreachable-bootstrap".to_owned(), error.to_string());
-                (Observation::default(), vec![Problem { kind, message, affected: Vec::new() }])
-            }
+            Err(error) => Check::failed(&error),
         };
-        if problems.is_empty() || began.elapsed() >= Duration::from_secs(args.wait) {
-            break (seen, problems);
+        if check.is_healthy() || began.elapsed() >= Duration::from_secs(args.wait) {
+            break check;
         }
         thread::sleep(POLL_INTERVAL);
     };
     spinner.finish_and_clear();
-    if let Some(diagnosis) = &seen.diagnosis {
+    if let Some(diagnosis) = &check.probes.diagnosis {
         note(&format!("millrace: {diagnosis}"));
     }
-    let printed = print(&seen, &problems, args.connect.output);
+    let printed = match args.connect.output == Output::Json {
+        true => json(&check.as_json()),
+        false => lines(check.as_text()),
+    };
     // Before the output's own error: a closed pipe counts as success.
-    if !problems.is_empty() {
+    if !check.is_healthy() {
         bail!("the cluster is not healthy");
     }
     printed
 }
 
-fn observe(client: &mut Client) -> Result<Observation, ClientError> {
-    Health::of(client).use_current_node()?;
-    let (has_majority, controllers) = match client.dedicated_controllers() {
-        Err(error) if error.code() == Some(ErrorCode::NotLeaderOrFollower) => (false, Vec::new()),
-        controllers => (true, controllers?),
-    };
-    let reported = HealthReport::fetch(client)?;
-    let registered = client.registered_nodes()?;
-    let mut partitions = client.partition_statuses()?;
-    // As in Kafka, a replica that a reassignment is still adding does not make its partition
-    // under-replicated.
-    for moving in if has_majority { client.reassignments()? } else { Vec::new() } {
-        let key = (&moving.topic, moving.partition);
-        if let Ok(at) = partitions.binary_search_by(|it| (&it.topic, it.partition).cmp(&key)) {
-            partitions[at].replicas.retain(|node| !moving.adding.contains(node));
-        }
-    }
-    let live = client.live_nodes()?;
-    let (mut unreachable, low_on_space) = probe_all(&live, client.security());
-    let mut diagnose = |node: &i32| {
-        let error = Partitions::of(client).reach(*node).err()?;
-        Some(format!("node {node}: {error}"))
-    };
-    // One is enough: each attempt may cost a timeout.
-    let mut diagnosis = unreachable.first().and_then(&mut diagnose);
-    // An address that responds may still lead to a node of another cluster.
-    for node in &live {
-        if !unreachable.contains(&node.id)
-            && let Some(problem) = diagnose(&node.id)
-        {
-            unreachable.push(node.id);
-            diagnosis.get_or_insert(problem);
-        }
-    }
-    Ok(Observation {
-        diagnosis,
-        has_majority,
-        nodes: registered.len() + controllers.len(),
-        fenced: not_alive(&registered),
-        unreachable: [unreachable, not_alive(&controllers)].concat(),
-        low_on_space,
-        maintenance: Leadership::of(client).overview()?.nodes_in_maintenance,
-        partitions,
-        reported,
-    })
-}
-
-fn not_alive(nodes: &[Registered]) -> Vec<i32> {
-    nodes.iter().filter(|node| !node.alive).map(|node| node.id).collect()
-}
-
-/// The nodes that do not respond, and those that are low on disk space. Connects to all of them in
-/// parallel, since each one that hangs costs a timeout.
-fn probe_all(nodes: &[Node], security: &Security) -> (Vec<i32>, Vec<i32>) {
-    let (mut unreachable, mut low_on_space) = (Vec::new(), Vec::new());
-    thread::scope(|scope| {
-        let probe = |node: &Node| Connection::open_with(&node.address, security)?.disk_space();
-        let probes: Vec<_> = nodes.iter().map(|node| scope.spawn(move || probe(node))).collect();
-        for (node, probe) in nodes.iter().zip(probes) {
-            match probe.join() {
-                Ok(Ok(volumes)) => {
-                    low_on_space.extend(volumes.iter().any(is_low).then_some(node.id))
-                }
-                _ => unreachable.push(node.id),
-            }
-        }
-    });
-    (unreachable, low_on_space)
-}
-
-/// Below the smallest default reserve. The protocol does not report a node's actual reserve.
-fn is_low(volume: &DiskSpace) -> bool {
-    volume.usable_bytes < (volume.total_bytes / 8).min(256 << 20)
-}
-
-fn problems_in(seen: &Observation) -> Vec<Problem> {
-    let mut problems = Vec::new();
-    if !seen.has_majority {
-        let message = "no majority of the metadata voters responds; other findings may be stale";
-        let (kind, message) = ("no-metadata-majority".to_owned(), message.to_owned());
-        problems.push(Problem { kind, message, affected: Vec::new() });
-    }
-    let ids = |nodes: &[i32]| nodes.iter().map(i32::to_string).collect::<Vec<_>>();
-    let name = |it: &PartitionStatus| format!("{}-{}", it.topic, it.partition);
-    let is_up = |node: &i32| !seen.unreachable.contains(node);
-    // A leader that has just lost its majority has not stepped down yet, but commits nothing.
-    let (online, offline): (Vec<_>, Vec<_>) = seen.partitions.iter().partition(|it| {
-        let up = it.replicas.iter().filter(|node| is_up(node)).count();
-        it.leader.as_ref().is_some_and(is_up) && 2 * up > it.replicas.len()
-    });
-    let under_replicated = online
-        .into_iter()
-        .filter(|it| it.in_sync.iter().filter(|node| is_up(node)).count() < it.replicas.len());
-    let offline_replicas = seen
-        .partitions
-        .iter()
-        .flat_map(|it| it.offline.iter().map(move |node| format!("{} on node {node}", name(it))));
-    // Without a majority every node is stale, and a node that is down is named as such.
-    let mut stale = seen.reported.stale_nodes.clone();
-    stale.retain(|node| seen.has_majority && is_up(node) && !seen.fenced.contains(node));
-    for (kind, what, affected) in [
-        ("fenced-nodes", "fenced nodes", ids(&seen.fenced)),
-        ("unreachable-nodes", "nodes that do not respond", ids(&seen.unreachable)),
-        ("stale-nodes", "nodes that are cut off from other nodes", ids(&stale)),
-        ("full-disks", "nodes whose disk is nearly full", ids(&seen.low_on_space)),
-        (
-            "offline-partitions",
-            "partitions without a working leader",
-            offline.into_iter().map(name).collect(),
-        ),
-        (
-            "under-replicated-partitions",
-            "under-replicated partitions",
-            under_replicated.map(name).collect(),
-        ),
-        ("offline-replicas", "offline replicas", offline_replicas.collect()),
-    ] {
-        if !affected.is_empty() {
-            let examples = affected[..affected.len().min(EXAMPLES_MAX)].join(", ");
-            let more = if affected.len() > EXAMPLES_MAX { ", ..." } else { "" };
-            let message = format!("{what} ({}): {examples}{more}", affected.len());
-            problems.push(Problem { kind: kind.to_owned(), message, affected });
-        }
-    }
-    problems.extend(seen.reported.problems.iter().cloned());
-    problems
-}
-
 /// One check, as `cluster health -o json` prints it.
 pub fn report(client: &mut Client) -> Result<Value> {
-    let seen = observe(client)?;
-    Ok(as_json(&problems_in(&seen), &seen.reported.warnings))
+    Ok(Check::of(client)?.as_json())
 }
 
 /// One check for `top`: the unreachable nodes, and one line for each problem or warning.
 pub fn warnings(client: &mut Client) -> Result<(Vec<i32>, Vec<String>), ClientError> {
-    let seen = observe(client)?;
-    let all = problems_in(&seen).into_iter().chain(seen.reported.warnings);
-    let messages = all.map(|problem| problem.message).collect();
-    Ok((seen.unreachable, messages))
+    let Check { summary, warnings, probes } = Check::of(client)?;
+    let messages = summary.problems.into_iter().chain(warnings).map(|it| it.message);
+    Ok((probes.unreachable, messages.collect()))
 }
 
-fn as_json(problems: &[Problem], warnings: &[Problem]) -> Value {
-    let problem =
-        |it: &Problem| json!({"kind": it.kind, "message": it.message, "affected": it.affected});
-    let problems: Vec<Value> = problems.iter().map(problem).collect();
-    let warnings: Vec<Value> = warnings.iter().map(problem).collect();
-    json!({ "healthy": problems.is_empty(), "problems": problems, "warnings": warnings })
-}
-
-fn print(seen: &Observation, problems: &[Problem], output: Output) -> Result<()> {
-    if output == Output::Json {
-        let mut value = as_json(problems, &seen.reported.warnings);
-        if !seen.maintenance.is_empty() {
-            value["maintenance"] = json!(seen.maintenance);
-        }
-        return json(&value);
-    }
-    if !seen.maintenance.is_empty() {
-        lines([format!("nodes in maintenance: {}", list(&seen.maintenance))])?;
-    }
-    lines(seen.reported.warnings.iter().map(|it| format!("warning: {}", it.message)))?;
-    if problems.is_empty() {
-        let (nodes, partitions) = (seen.nodes, seen.partitions.len());
-        return lines([format!("healthy (nodes: {nodes}, partitions: {partitions})")]);
-    }
-    lines(problems.iter().map(|problem| &problem.message))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    /// Three nodes, and partitions that each of them leads in turn.
-    fn healthy(partitions: i32) -> Observation {
-        let status = |partition| PartitionStatus {
-            topic: "t".to_owned(),
-            partition,
-            leader: Some(1 + partition % 3),
-            replicas: vec![1, 2, 3],
-            in_sync: vec![1, 2, 3],
-            offline: Vec::new(),
+impl Check {
+    fn of(client: &mut Client) -> Result<Check, ClientError> {
+        Health::of(client).use_current_node()?;
+        let Report { availability, problems, warnings, stale_nodes, .. } = fetch_health(client)?;
+        let probes = Probes::of(client)?;
+        let mut summary = match availability {
+            Some(summary) => summary,
+            None => health_of_older_node::summary(client, &probes, &stale_nodes)?,
         };
-        let partitions = (0..partitions).map(status).collect();
-        Observation { has_majority: true, nodes: 3, partitions, ..Observation::default() }
+        summary.problems.extend(probes.problem(&summary.nodes_down).into_iter().chain(problems));
+        Ok(Check { summary, warnings, probes })
     }
 
-    fn messages(seen: &Observation) -> Vec<String> {
-        problems_in(seen).into_iter().map(|problem| problem.message).collect()
+    fn failed(error: &ClientError) -> Check {
+        let problem = Finding::new("unreachable-bootstrap", error.to_string(), Vec::new());
+        let problems = vec![Finding { critical: true, ..problem }];
+        Check { summary: Summary { problems, ..Summary::default() }, ..Check::default() }
     }
 
-    #[test]
-    fn a_node_that_is_down_counts_before_it_is_fenced() {
-        let mut seen = healthy(3);
-        assert_eq!(problems_in(&seen), []);
-        seen.unreachable.push(2);
-        let expected = [
-            "nodes that do not respond (1): 2",
-            "partitions without a working leader (1): t-1",
-            "under-replicated partitions (2): t-0, t-2",
-        ];
-        assert_eq!(messages(&seen), expected);
+    fn is_healthy(&self) -> bool {
+        self.summary.problems.is_empty()
     }
 
-    #[test]
-    fn a_node_that_clients_reach_and_its_peers_do_not_is_named_as_cut_off() {
-        let mut seen = healthy(0);
-        (seen.reported.stale_nodes, seen.unreachable) = (vec![2, 3], vec![3]);
-        let expected =
-            ["nodes that do not respond (1): 3", "nodes that are cut off from other nodes (1): 2"];
-        assert_eq!(messages(&seen), expected);
+    fn as_json(&self) -> Value {
+        let Summary { problems, maintenance, .. } = &self.summary;
+        let mut value = json!({ "healthy": self.is_healthy(), "problems": problems, "warnings": self.warnings });
+        if !maintenance.is_empty() {
+            value["maintenance"] = json!(maintenance);
+        }
+        value
     }
 
-    #[test]
-    fn an_offline_replica_on_a_live_node_is_a_problem() {
-        let mut seen = healthy(1);
-        seen.partitions[0].offline.push(3);
-        assert_eq!(messages(&seen), ["offline replicas (1): t-0 on node 3"]);
+    fn as_text(&self) -> Vec<String> {
+        let Summary { nodes, partitions, maintenance, problems, .. } = &self.summary;
+        let mut text = Vec::new();
+        if !maintenance.is_empty() {
+            text.push(format!("nodes in maintenance: {}", list(maintenance)));
+        }
+        text.extend(self.warnings.iter().map(|it| format!("warning: {}", it.message)));
+        text.extend(problems.iter().map(|it| it.message.clone()));
+        let steps = problems.iter().chain(&self.warnings).filter_map(|it| it.next_step.as_ref());
+        let mut printed = BTreeSet::new();
+        text.extend(steps.filter(|it| printed.insert(*it)).map(|it| format!("next step: {it}")));
+        if self.is_healthy() {
+            text.push(format!("healthy (nodes: {nodes}, partitions: {partitions})"));
+        }
+        text
+    }
+}
+
+impl Probes {
+    /// Connects to all brokers in parallel, since each one that hangs costs a timeout.
+    fn of(client: &mut Client) -> Result<Probes, ClientError> {
+        let (live, mut probes) = (client.live_nodes()?, Probes::default());
+        let security = client.security();
+        thread::scope(|scope| {
+            let probe = |node: &Node| Connection::open_with(&node.address, security)?.disk_space();
+            let all: Vec<_> = live.iter().map(|node| scope.spawn(move || probe(node))).collect();
+            for (node, probe) in live.iter().zip(all) {
+                match probe.join() {
+                    Ok(Ok(found)) => {
+                        probes.volumes.extend(found.into_iter().map(|it| (node.id, it)))
+                    }
+                    _ => probes.unreachable.push(node.id),
+                }
+            }
+        });
+        let mut diagnose = |node: &i32| {
+            let error = Partitions::of(client).reach(*node).err()?;
+            Some(format!("node {node}: {error}"))
+        };
+        // One is enough: each attempt may cost a timeout.
+        probes.diagnosis = probes.unreachable.first().and_then(&mut diagnose);
+        // An address that responds may still lead to a node of another cluster.
+        for node in &live {
+            if !probes.unreachable.contains(&node.id)
+                && let Some(problem) = diagnose(&node.id)
+            {
+                probes.unreachable.push(node.id);
+                probes.diagnosis.get_or_insert(problem);
+            }
+        }
+        Ok(probes)
     }
 
-    #[test]
-    fn a_message_names_a_few_partitions_and_the_problem_lists_all() {
-        let mut seen = healthy(100);
-        seen.partitions.iter_mut().for_each(|partition| partition.leader = None);
-        let [problem] = &problems_in(&seen)[..] else { panic!("one problem") };
-        assert!(problem.message.ends_with("t-8, t-9, ..."), "{}", problem.message);
-        assert_eq!(problem.affected.len(), 100);
+    /// The brokers that their peers reach, and this client does not.
+    fn problem(&self, nodes_down: &[i32]) -> Option<Finding> {
+        let nodes = self.unreachable.iter().filter(|node| !nodes_down.contains(node));
+        let nodes = nodes.map(i32::to_string).collect();
+        let command = "millrace cluster nodes";
+        let step = format!(
+            "correct advertised.listeners or the network to those nodes; list their addresses with \
+             `{command}`"
+        );
+        Some(Finding {
+            critical: true,
+            next_step: Some(step),
+            command: Some(command.to_owned()),
+            ..Finding::listing("unreachable-nodes", "nodes that do not respond", nodes)?
+        })
     }
 }

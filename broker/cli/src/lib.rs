@@ -10,6 +10,7 @@
 
 mod acl;
 mod backup;
+mod backup_points;
 mod backup_secrets;
 mod backup_survey;
 mod balance;
@@ -29,6 +30,7 @@ mod examples;
 mod given;
 mod group;
 mod health;
+mod health_of_older_node;
 mod health_report;
 mod import;
 mod info;
@@ -71,12 +73,13 @@ mod units;
 mod user;
 mod voter;
 
+pub use backup_points::print as print_restore_points;
 pub use backup_survey::{BackupLag, BackupSurvey};
 pub use balance::balance as plan_balance;
 pub use command::{Command, run};
 pub use completion::{COMPLETE_COMMAND, add_name_completion, complete};
 pub use error_format::ErrorFormat;
-pub use health_report::{HealthReport, Problem};
+pub use health_report::fetch_health;
 pub use import::{LoadArgs, load};
 pub use line::{parse, reorder, with_connection_flags};
 pub use output::{note, print_line};

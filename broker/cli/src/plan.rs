@@ -84,7 +84,7 @@ impl<'a> Counts<'a> {
 
     /// Whether a majority of these nodes is alive.
     pub(crate) fn has_majority(&self, list: &[i32]) -> bool {
-        2 * list.iter().filter(|id| self.racks.contains_key(id)).count() > list.len()
+        controller::has_majority(list, |id| self.racks.contains_key(&id))
     }
 
     /// Moves the node with the fewest preferred leaderships to the front of the list.
@@ -113,11 +113,12 @@ fn check_majority(counts: &Counts<'_>, partition: &Assigned) -> Result<(), NoPla
         (partition.replicas.len(), if dead.len() == 1 { "node" } else { "nodes" });
     Err(NoPlan(format!(
         "{}-{} cannot be moved: only {} of its {replica_count} replicas are on live nodes, and a majority \
-         is required; start {nodes} {} again, or delete the topic",
+         is required; start {nodes} {dead} again, or continue from what survives with \
+         `millrace cluster recover --lost-nodes {dead}`",
         partition.topic,
         partition.partition,
         replica_count - dead.len(),
-        crate::output::list(&dead)
+        dead = crate::output::list(&dead)
     )))
 }
 

@@ -15,7 +15,7 @@ use serde_json::json;
 
 use crate::cluster::{POLL_INTERVAL, PlanOptions, execute, sentence};
 use crate::command::{Connect, Output};
-use crate::health_report::{HealthReport, use_current_node};
+use crate::health_report::{fetch_health, use_current_node};
 use crate::majority::{InMaintenance, check_voters};
 use crate::output::{done, list, note};
 use crate::pins::Pins;
@@ -182,7 +182,7 @@ impl Removal {
 /// Makes other controllers voters until the quorum has its intended size. Returns the voters, and
 /// that size.
 pub fn replace_voters(client: &mut Client, removed: &[i32]) -> Result<(Vec<i32>, usize)> {
-    let report = HealthReport::fetch(client)?;
+    let report = fetch_health(client)?;
     let mut voters: Vec<i32> = client.voters()?.iter().map(|voter| voter.id).collect();
     let mut candidates = client.observers()?;
     candidates.retain(|it| !removed.contains(&it.id) && report.voter_candidates.contains(&it.id));
@@ -235,9 +235,9 @@ fn check_votes(node: i32, nodes: &[Registered], voters: &[Voter]) -> Result<()> 
              (millrace cluster voter add)"
         );
     }
-    let is_alive = |id: &&i32| nodes.contains(&Registered { id: **id, alive: true });
-    let alive = left.iter().filter(is_alive).count();
-    if 2 * alive <= left.len() {
+    let is_alive = |id| nodes.contains(&Registered { id, alive: true });
+    if !controller::has_majority(&left, is_alive) {
+        let alive = left.iter().filter(|id| is_alive(**id)).count();
         bail!(
             "node {node} cannot be removed: nodes {} would remain as metadata voters, but {alive} \
              are alive and a majority is required; restart the dead ones, or remove them first",

@@ -10,7 +10,7 @@ use client::{Client, Voter};
 use serde_json::json;
 
 use crate::cluster::execute;
-use crate::health_report::HealthReport;
+use crate::health_report::fetch_health;
 use crate::majority::check_voters;
 use crate::output::{done, note};
 use crate::remove::{Removal, RemovalFlags, note_weak_quorum};
@@ -61,7 +61,7 @@ pub fn run(args: &Args) -> Result<()> {
     move_vote(&mut client, old_voter, new_voter)?;
     removal.execute(&mut client)?;
     let left: Vec<i32> = client.voters()?.iter().map(|voter| voter.id).collect();
-    let intended = HealthReport::fetch(&mut client)?.voters_intended;
+    let intended = fetch_health(&mut client)?.voters_intended;
     note_weak_quorum(&left, intended, "run `millrace cluster voter add`");
     let has_other_successor = left.iter().any(|id| voters.iter().all(|voter| voter.id != *id));
     let is_vote_settled = is_vote_due || (left.len() >= intended && !has_other_successor);

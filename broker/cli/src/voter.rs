@@ -7,7 +7,7 @@ use serde_json::json;
 
 use crate::command::Connect;
 use crate::examples::examples;
-use crate::health_report::{HealthReport, use_current_node};
+use crate::health_report::{fetch_health, use_current_node};
 use crate::majority::check_voters;
 use crate::output::{done, list, note};
 
@@ -65,7 +65,7 @@ pub fn candidate(client: &mut Client, node: i32) -> Result<Voter> {
     let Some(observer) = client.observers()?.into_iter().find(|it| it.id == node) else {
         bail!("there is no node {node}; start it first, or see `millrace cluster nodes`");
     };
-    if !HealthReport::fetch(client)?.voter_candidates.contains(&node) {
+    if !fetch_health(client)?.voter_candidates.contains(&node) {
         bail!(
             "node {node} cannot become a metadata voter: it must be running and not drained, and \
              its process.roles must include controller"

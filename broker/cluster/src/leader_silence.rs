@@ -2,8 +2,8 @@
 //!
 //! Lives on: the metadata shard. Fencing needs a metadata majority and takes a session timeout, and
 //! a group without a majority elects no successor, so the image can name a dead leader
-//! indefinitely. Metadata still names such a leader, because clients may reach it when this node
-//! cannot; `metadata::staleness` draws the conclusions.
+//! indefinitely. Unless most voters are fenced, Metadata still names such a leader, because clients
+//! may reach it when this node cannot; `metadata::staleness` draws the conclusions.
 
 use std::collections::{BTreeMap, BTreeSet};
 

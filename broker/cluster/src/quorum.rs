@@ -52,10 +52,20 @@ pub struct QuorumReport {
 }
 
 impl QuorumReport {
+    /// The leader reports its current time for itself, so this node's clock does not matter.
+    fn now_ms(&self) -> i64 {
+        self.voters.iter().find(|it| it.node == self.leader).map_or(0, |it| it.heard)
+    }
+
+    /// The nodes without a vote that the leader has heard from lately.
+    pub(crate) fn responding_observers(&self) -> impl Iterator<Item = NodeId> {
+        let now = self.now_ms();
+        self.observers.iter().filter(move |it| now - it.heard <= IN_SYNC_MS_MAX).map(|it| it.node)
+    }
+
     /// The voters, and which of them are in sync.
     pub fn metadata_voters(&self) -> MetadataVoters {
-        // The leader reports its current time for itself, so this node's clock does not matter.
-        let now = self.voters.iter().find(|it| it.node == self.leader).map_or(0, |it| it.heard);
+        let now = self.now_ms();
         let in_sync = self.voters.iter().filter(|it| now - it.caught_up <= IN_SYNC_MS_MAX);
         MetadataVoters {
             leader: self.leader,

@@ -12,6 +12,7 @@ use metadata::{
 use serde::{Deserialize, Serialize};
 
 use crate::Change;
+use crate::majority::{needed_in_maintenance, replicas_needed};
 
 /// The smallest group that keeps its majority without one voter.
 const TOLERANT_VOTERS_MIN: usize = 3;
@@ -97,8 +98,7 @@ pub fn disable_maintenance(image: &Image, node: NodeId) -> Change<Result<(), Mai
 }
 
 /// Checks that a partition or the metadata quorum does not come to need a node in maintenance by
-/// moving `from` nodes `to` others. A list that already needs one may change as long as it gains no
-/// other: that is how an operator repairs it.
+/// moving `from` nodes `to` others.
 ///
 /// # Errors
 /// [`NeedsMaintenanceNodes`].
@@ -108,24 +108,13 @@ pub fn check_spares_maintenance(
     to: &[NodeId],
     min_insync_replicas: usize,
 ) -> Result<(), NeedsMaintenanceNodes> {
-    let works = |nodes: &[NodeId]| {
-        let up = nodes.iter().filter(|it| image.is_live(**it) && !image.is_in_maintenance(**it));
-        up.count() >= replicas_needed(nodes.len(), min_insync_replicas)
-    };
-    let needed = || to.iter().filter(|node| image.is_in_maintenance(**node));
-    let is_no_worse = !works(from) && needed().all(|node| from.contains(node));
-    if needed().next().is_none() || works(to) || is_no_worse {
+    let (is_live, is_in_maintenance) = (|it| image.is_live(it), |it| image.is_in_maintenance(it));
+    let needed = needed_in_maintenance(from, to, min_insync_replicas, is_live, is_in_maintenance);
+    if needed.is_empty() {
         return Ok(());
     }
-    let nodes = to.iter().map(|node| node.0).collect();
-    Err(NeedsMaintenanceNodes { nodes, needed: needed().map(|node| node.0).collect() })
-}
-
-/// How many of `replicas` must stay up. A `min.insync.replicas` that tolerates no loss is ignored,
-/// or no node could ever be stopped.
-fn replicas_needed(replicas: usize, min_insync_replicas: usize) -> usize {
-    let majority = replicas / 2 + 1;
-    if min_insync_replicas < replicas { majority.max(min_insync_replicas) } else { majority }
+    let ids = |nodes: &[NodeId]| nodes.iter().map(|node| node.0).collect();
+    Err(NeedsMaintenanceNodes { nodes: ids(to), needed: ids(&needed) })
 }
 
 fn change(

@@ -1,5 +1,6 @@
 //! The integration tests of the controller.
 
+mod health;
 mod planned_work;
 mod transcripts;
 mod world;

@@ -13,14 +13,14 @@ use metadata::{
     place_partitions,
 };
 
-const TOPIC: TopicId = TopicId([7; 16]);
+pub const TOPIC: TopicId = TopicId([7; 16]);
 
-fn ids(nodes: &[i32]) -> Vec<NodeId> {
+pub fn ids(nodes: &[i32]) -> Vec<NodeId> {
     nodes.iter().copied().map(NodeId).collect()
 }
 
 /// Six nodes in the racks a, b, c, a, b, c, and the topic `t` with a partition on each list.
-fn cluster(lists: &[&[i32]]) -> Image {
+pub fn cluster(lists: &[&[i32]]) -> Image {
     let (config, _) = config::NodeConfig::from_properties("node.id=1\nlog.dirs=/x").unwrap();
     let mut image = Image::empty("c", NodeId(1), 1, Arc::new(config.values));
     let register = |(node, rack): (i32, char)| {

@@ -6,7 +6,8 @@
 //! `OfflinePartitionsCount`, `LeaderCount`, `FencedBrokerCount`, `ActiveControllerCount` and
 //! `current-leader` of its `raft-metrics`.
 
-use metadata::staleness::{lacks_metadata_leader, may_be_stale, working_leader};
+use controller::health::PartitionHealth;
+use metadata::staleness::{lacks_metadata_leader, may_be_stale};
 use metadata::{Image, Redundancy};
 
 use crate::readiness::count_out_of_sync;
@@ -54,16 +55,14 @@ impl ReplicaHealth {
             let least = usize::try_from(topic.config.min_insync_replicas).unwrap_or(1);
             let indexes = 0..topic.partitions.len() as i32;
             for placement in indexes.filter_map(|index| image.placement(topic, index)) {
-                let Some(leader) = working_leader(image, &placement) else {
-                    health.without_leader += 1;
-                    continue;
-                };
-                if leader != image.node {
+                let state = PartitionHealth::of(image, &placement);
+                health.without_leader += u64::from(state == PartitionHealth::Offline);
+                if state == PartitionHealth::Offline || placement.leader != Some(image.node) {
                     continue;
                 }
                 let (in_sync, replicas) = (placement.in_sync.len(), placement.replicas.len());
                 health.led += 1;
-                health.under_replicated += u64::from(in_sync < replicas);
+                health.under_replicated += u64::from(state == PartitionHealth::UnderReplicated);
                 health.under_min_in_sync += u64::from(in_sync < least.min(replicas));
             }
         }

@@ -122,7 +122,14 @@ impl Image {
         let leader = placement.leader.filter(|leader| self.is_live(*leader))?;
         let serves = !self.offline.contains(leader, placement.id)
             || !placement.in_sync.is_empty() && self.better_leader(placement.group).is_none();
-        serves.then_some(leader)
+        (serves && (leader == self.node || !self.has_stopped(placement))).then_some(leader)
+    }
+
+    /// A leader that loses its majority steps down without a successor that would announce it.
+    /// Neither sign is enough alone: clients may reach a silent leader, and fenced nodes may replicate.
+    fn has_stopped(&self, placement: &PartitionPlacement) -> bool {
+        let live = || placement.replicas.iter().filter(|node| self.is_live(**node)).count();
+        self.silent_leaders.contains(&placement.group) && 2 * live() <= placement.replicas.len()
     }
 }
 

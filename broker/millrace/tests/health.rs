@@ -121,7 +121,8 @@ fn a_restarted_replica_is_out_of_the_isr_and_not_ready_until_it_has_caught_up() 
         eventually("the partition is counted and reported", || {
             let counts = (0..NODES).map(|node| cluster.metric(node, "partitions_under_replicated"));
             let reported = problems(&cluster.bootstrap());
-            (counts.sum::<u64>() == 1 && reported == ["under-replicated-partitions"]).then_some(())
+            let expected = ["full-disks", "under-replicated-partitions"];
+            (counts.sum::<u64>() == 1 && reported == expected).then_some(())
         });
     };
     assert_lagging(&cluster);
@@ -231,7 +232,10 @@ fn a_full_disk_is_a_health_problem() {
         let node = Node::start(&disk.join("data"), 1, &[]);
         assert!(cluster_command(&node.address, &["health"]).0);
         let _filler = Foreign::fill(disk, "filler");
-        let (is_healthy, output) = cluster_command(&node.address, &["health"]);
-        assert!(!is_healthy && output.contains("disk is nearly full (1): 1"), "{output}");
+        let output = eventually("the node has measured its disk", || {
+            let (is_healthy, output) = cluster_command(&node.address, &["health"]);
+            (!is_healthy).then_some(output)
+        });
+        assert!(output.contains("disk is nearly full (1): 1"), "{output}");
     });
 }

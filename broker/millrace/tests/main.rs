@@ -56,6 +56,7 @@ mod many_partitions;
 mod memory;
 mod monitoring;
 mod moving;
+mod next_steps;
 mod node;
 mod offline_replicas;
 mod planned_work;

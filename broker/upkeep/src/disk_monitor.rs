@@ -74,6 +74,7 @@ impl DiskMonitor {
         loop {
             let was_full = self.disk.is_full();
             self.check(self.signals.write_failed.take()).await;
+            self.report_to_health();
             if was_full || self.disk.is_full() {
                 self.reports.exchange_soon();
             }
@@ -83,9 +84,17 @@ impl DiskMonitor {
             {
                 if let Some(available) = available_bytes(&self.shard).await {
                     self.worsen(available);
+                    self.report_to_health();
                 }
             }
         }
+    }
+
+    fn report_to_health(&self) {
+        let node = &self.shard.node;
+        let is_full = self.disk.is_full() || node.drives.online().iter().any(|it| it.is_full());
+        let message = is_full.then(|| "a drive has less free space than its reserve".to_owned());
+        node.problems.set(cluster::FULL_DISKS, &node.node_id().0.to_string(), message);
     }
 
     /// Whether the disk is full, and whether space is scarce.

@@ -44,8 +44,8 @@
  * @property {?number} controller
  * @property {boolean} stale
  * @property {number[]} staleNodes
- * @property {{kind: string, message: string, affected: string[]}[]} problems
- * @property {{kind: string, message: string, affected: string[]}[]} warnings
+ * @property {{kind: string, message: string, affected: string[], critical: boolean, next_step: ?string}[]} problems
+ * @property {{kind: string, message: string, affected: string[], critical: boolean, next_step: ?string}[]} warnings
  * @property {?string[]} unmatchedMasks Null without DescribeConfigs.
  * @property {number} topics
  * @property {number} partitions

@@ -148,23 +148,44 @@ impl Client {
         &mut self,
         topic: &str,
     ) -> Result<(MetadataResponseTopic, Offsets, Offsets), ClientError> {
-        retry(|| {
-            let found = self.look_up(topic, false)?;
-            let leaders: BTreeSet<i32> =
-                found.partitions.iter().map(|partition| partition.leader_id.0).collect();
-            let (mut starts, mut ends) = (Offsets::new(), Offsets::new());
-            for leader in leaders.into_iter().filter(|leader| *leader >= 0) {
-                // Metadata names a dead leader for a few more seconds; do not wait for that.
-                if self.node(leader).is_err() {
-                    continue;
-                }
-                let mut led = found.clone();
-                led.partitions.retain(|partition| partition.leader_id.0 == leader);
-                starts.extend(self.offsets(&led, EARLIEST, Isolation::ReadUncommitted)?);
-                ends.extend(self.offsets(&led, LATEST, Isolation::ReadUncommitted)?);
+        match retry(|| self.try_bounds(topic, false)) {
+            // Without a metadata majority, nodes go on naming a leader that has stepped down.
+            Err(error) if is_not_leader(&error) => self.try_bounds(topic, true),
+            bounds => bounds,
+        }
+    }
+
+    /// With `is_last`, a partition whose leader denies that it leads counts as having none.
+    fn try_bounds(
+        &mut self,
+        topic: &str,
+        is_last: bool,
+    ) -> Result<(MetadataResponseTopic, Offsets, Offsets), ClientError> {
+        let mut found = self.look_up(topic, false)?;
+        let leaders: BTreeSet<i32> =
+            found.partitions.iter().map(|partition| partition.leader_id.0).collect();
+        let (mut starts, mut ends) = (Offsets::new(), Offsets::new());
+        let mut asked = MetadataResponseTopic::default().with_name(found.name.clone());
+        for leader in leaders.into_iter().filter(|leader| *leader >= 0) {
+            // Metadata names a dead leader for a few more seconds; do not wait for that.
+            if self.node(leader).is_err() {
+                continue;
             }
-            Ok((found, starts, ends))
-        })
+            let mut led =
+                Vec::from_iter(found.partitions.iter_mut().filter(|it| it.leader_id.0 == leader));
+            for partitions in led.chunks_mut(if is_last { 1 } else { usize::MAX }) {
+                asked.partitions = partitions.iter().map(|it| (**it).clone()).collect();
+                match self.offsets(&asked, EARLIEST, Isolation::ReadUncommitted) {
+                    Err(error) if is_last && is_not_leader(&error) => {
+                        partitions[0].leader_id = BrokerId(-1);
+                        continue;
+                    }
+                    offsets => starts.extend(offsets?),
+                }
+                ends.extend(self.offsets(&asked, LATEST, Isolation::ReadUncommitted)?);
+            }
+        }
+        Ok((found, starts, ends))
     }
 
     /// The configs that are set on the topic itself.
@@ -226,6 +247,10 @@ impl Client {
         }
         Ok(offsets)
     }
+}
+
+fn is_not_leader(error: &ClientError) -> bool {
+    matches!(error.code(), Some(ErrorCode::NotLeaderOrFollower | ErrorCode::LeaderNotAvailable))
 }
 
 fn summary(topic: &MetadataResponseTopic) -> Topic {

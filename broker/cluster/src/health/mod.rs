@@ -12,5 +12,5 @@ mod report;
 mod restart;
 
 pub(crate) use probes::Prober;
-pub use report::{Health, HealthReport};
+pub use report::Health;
 pub use restart::RestartCheck;

@@ -25,7 +25,7 @@ use crate::methods::Method;
 use crate::peers::{PeerCall, Peers};
 
 const ROUND_PAUSE: Duration = Duration::from_secs(1);
-const REGISTRATION_POLL_INTERVAL: Duration = Duration::from_millis(100);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// Outlasts the timeout of a silent connection.
 const CALL_TIMEOUT: Duration = Duration::from_secs(3);
 /// Three heartbeats of an idle connection.
@@ -114,6 +114,17 @@ impl Prober {
         self.images.current().controller.filter(|_| is_cut).unwrap_or(node)
     }
 
+    /// Whether a node that has not responded to a call still sends, to this node or to a neighbour.
+    /// Waits for at most [`SILENCE_MAX`], because a node that has just died was heard lately too.
+    pub(super) async fn is_running(&self, node: NodeId) -> bool {
+        let last_heard = || self.state_of(node)?.last_heard;
+        let before = last_heard();
+        while last_heard() == before && before.is_some_and(|at| at.elapsed() <= SILENCE_MAX) {
+            sleep(POLL_INTERVAL).await;
+        }
+        last_heard() != before || self.cuts.borrow().outbound().contains(&node)
+    }
+
     /// The cuts that the neighbours report.
     pub(super) fn reported_cuts(&self) -> Vec<[NodeId; 2]> {
         self.cuts.borrow().reported().collect()
@@ -135,7 +146,7 @@ impl Prober {
     pub async fn run_probe_loop(self: Rc<Self>) {
         // Until then the image may lack the other nodes, and this one would confirm its own clock.
         while !self.membership.is_registered() {
-            sleep(REGISTRATION_POLL_INTERVAL).await;
+            sleep(POLL_INTERVAL).await;
         }
         let (mut published, mut was_skewed) = (BTreeMap::new(), false);
         loop {

@@ -6,6 +6,7 @@ mod by_shard;
 mod drives;
 mod exposition;
 mod gateway;
+mod health;
 mod jmx_names;
 mod kafka_exporter_names;
 mod latency_buckets;

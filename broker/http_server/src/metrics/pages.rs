@@ -12,7 +12,7 @@ use runtime::time::wall_clock_ms;
 use super::exposition::{Exposition, label};
 use super::jmx_names::{self, LatencyWindow};
 use super::selection::Selection;
-use super::{by_name, by_shard, kafka_exporter_names, memory, process, totals};
+use super::{by_name, by_shard, health, kafka_exporter_names, memory, process, totals};
 use crate::readiness;
 use crate::replica_health::ReplicaHealth;
 
@@ -43,7 +43,7 @@ impl MetricsPages {
         by_shard::write_apis(&mut page, &node.metrics.api_stats());
         by_shard::write_followers(&mut page, &node.metrics);
         self.write_identity(&mut page);
-        self.write_warnings(&mut page);
+        health::write(&mut page, node);
         memory::write(&mut page, node);
         super::drives::write(&mut page);
         process::write(&mut page, self.started_ms);
@@ -86,13 +86,6 @@ impl MetricsPages {
             Some(image) => MetricsConfig::of(image.defaults()),
             None => MetricsConfig::of(&self.node.config.values),
         }
-    }
-
-    fn write_warnings(&self, page: &mut Exposition) {
-        let warnings = self.node.warnings.list().into_iter();
-        let rows = Vec::from_iter(warnings.map(|it| (label("kind", &it.kind), it.affected.len())));
-        let help = "Warnings of this node that `millrace cluster health` shows";
-        page.gauge("millrace_health_warnings", help, &rows, |count| Some(*count));
     }
 
     fn write_identity(&self, page: &mut Exposition) {

@@ -28,7 +28,9 @@ fn the_metrics_page_is_current() {
     for name in ["millrace_replica_lag_bytes", "millrace_replica_lag_seconds"] {
         families.get_mut(name).unwrap().labels.insert("follower");
     }
-    families.get_mut("millrace_health_warnings").unwrap().labels.insert("kind");
+    for name in ["millrace_health_problems", "millrace_health_warnings"] {
+        families.get_mut(name).unwrap().labels.insert("kind");
+    }
     assert_eq!(families["millrace_requests"].kind, "counter");
     let rows = families.iter().map(|(name, Family { kind, help, labels })| {
         let suffix = if *kind == "counter" { "_total" } else { "" };

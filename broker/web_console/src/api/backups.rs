@@ -3,7 +3,7 @@
 //! The figures are what the leaders know. Unlike `millrace backup status`, a page that refreshes
 //! itself must not make them list the bucket.
 
-use cli::{BackupSurvey, HealthReport};
+use cli::{BackupSurvey, fetch_health};
 use client::{BackupMode, RemoteStore};
 use security::{Operation, Resource};
 use serde_json::{Value, json};
@@ -31,7 +31,7 @@ pub fn get(call: &Call<'_>) -> Result<Value> {
     let nodes = survey.nodes().map(|(id, partitions, lag)| {
         json!({ "id": id, "partitions": partitions, "lackingOffsets": lag.offsets, "ageMs": lag.age_ms })
     });
-    let problems = HealthReport::fetch(&mut client)?.problems.into_iter();
+    let problems = fetch_health(&mut client)?.problems.into_iter();
     let problems = problems
         .filter(|it| it.kind.starts_with("store-") || it.kind.ends_with("-objects"))
         .map(|it| json!({ "kind": it.kind, "message": it.message, "affected": it.affected }));

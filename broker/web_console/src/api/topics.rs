@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, HashMap};
 
 use client::{ConfigResource, Configs, NewTopic, Partitions};
 use context::node_stats::{LedPartition, Query};
+use controller::health::PartitionHealth;
 use metadata::staleness::{may_be_stale, working_leader};
 use metadata::{Image, NodeId, PartitionPlacement, Topic};
 use security::{Operation, Resource};
@@ -12,25 +13,6 @@ use serde_json::{Value, json};
 
 use crate::call::Call;
 use crate::error::{ApiError, Result};
-
-/// Counts the partitions that need attention.
-#[derive(Default)]
-pub struct Health {
-    pub under_replicated: u64,
-    pub leaderless: u64,
-}
-
-impl Health {
-    pub fn count(&mut self, image: &Image, placement: &PartitionPlacement) {
-        match working_leader(image, placement) {
-            None => self.leaderless += 1,
-            Some(_) if placement.in_sync.len() < placement.replicas.len() => {
-                self.under_replicated += 1
-            }
-            Some(_) => {}
-        }
-    }
-}
 
 pub fn placements<'a>(
     image: &'a Image,
@@ -58,9 +40,13 @@ fn logs(call: &Call<'_>, topic: Option<&str>) -> HashMap<String, Logs> {
 }
 
 fn summary(image: &Image, topic: &Topic, logs: Option<&Logs>) -> Value {
-    let (mut health, mut replication) = (Health::default(), 0);
+    let (mut under_replicated, mut leaderless, mut replication) = (0, 0, 0);
     for placement in placements(image, topic) {
-        health.count(image, &placement);
+        match PartitionHealth::of(image, &placement) {
+            PartitionHealth::InSync => {}
+            PartitionHealth::UnderReplicated => under_replicated += 1,
+            PartitionHealth::Offline => leaderless += 1,
+        }
         replication = replication.max(placement.replicas.len());
     }
     let records = |log: &LedPartition| log.end_offset - log.start_offset;
@@ -70,8 +56,8 @@ fn summary(image: &Image, topic: &Topic, logs: Option<&Logs>) -> Value {
         "compacted": topic.config.cleanup_policy.compact,
         "partitions": topic.partitions.len(),
         "replication": replication,
-        "underReplicated": health.under_replicated,
-        "leaderless": health.leaderless,
+        "underReplicated": under_replicated,
+        "leaderless": leaderless,
         "intendedReplication": image.redundancy.factor(topic.id),
         "bytes": logs.map(|logs| logs.values().map(|log| log.bytes).sum::<u64>()),
         "records": logs.map(|logs| logs.values().map(records).sum::<i64>()),

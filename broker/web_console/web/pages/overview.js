@@ -1,10 +1,9 @@
 // The overview: health, charts, load by shard, and nodes.
 
 /** @import { ClusterNode, Overview, Shard, View } from '../types.js' */
-/** @import { Tone } from '../widgets.js' */
 import { chart } from '../chart.js';
 import { fill, h } from '../dom.js';
-import { byteRate, bytes, count, latency, percent, perSecond, plural } from '../format.js';
+import { byteRate, bytes, count, latency, percent, perSecond } from '../format.js';
 import { live } from '../live.js';
 import { Table, numbers } from '../table.js';
 import { badge, card, emptyState, figures, heading, notice, segments } from '../widgets.js';
@@ -29,12 +28,10 @@ export function overviewPage(view) {
   view.root.append(heading('Overview', { badges: status }));
   const content = [problems, summary.element, h('div', 'columns', ...charts.map(({ element }) => element)), heat.element, nodes.element];
   live(view, 'overview', 2000, content, (/** @type {Overview} */ cluster) => {
-    const found = findProblems(cluster);
-    const [worst] = found;
-    fill(status, worst ? badge(worst[1] === 'bad' ? 'Unhealthy' : 'Degraded', worst[1]) : badge('Healthy', 'good'));
+    const isCritical = cluster.problems.some(({ critical }) => critical);
+    fill(status, isCritical ? badge('Unhealthy', 'bad') : cluster.problems.length > 0 ? badge('Degraded', 'warn') : badge('Healthy', 'good'));
     const masks = (cluster.unmatchedMasks ?? []).map((mask) => notice(`The mask ${mask} matches no topic. Check millrace.console.masked.fields.`, 'warn'));
-    const warnings = cluster.warnings.map(({ message }) => notice(sentence(message), 'warn'));
-    fill(problems, ...found.map(([text, tone]) => notice(text, tone)), ...warnings, ...masks);
+    fill(problems, ...healthNotices(cluster), ...masks);
     problems.hidden = problems.childElementCount === 0;
     const online = cluster.nodes.filter((node) => node.online).length;
     summary.set([
@@ -57,26 +54,17 @@ function sentence(message) {
 }
 
 /**
- * The worst problem comes first.
+ * The node's health report, as `millrace cluster health` prints it.
  * @param {Overview} cluster
  */
-function findProblems({ controller, stale, staleNodes, problems, leaderless, underReplicated, nodes }) {
-  /** @type {[text: string, tone: Tone][]} */
-  const found = [];
-  if (controller === null) found.push(['This node knows no metadata leader, so this page may be outdated. Open the console of another node, or start a majority of the voters.', 'bad']);
-  else if (stale) found.push(['This node does not hear from all partition leaders, so this page may be outdated.', 'bad']);
-  if (leaderless) found.push([`${plural(leaderless, 'partition')} without a leader cannot be read or written.`, 'bad']);
-  for (const node of nodes) {
-    if (node.diskFull) found.push([`The disk of node ${node.id} is full, and it rejects produce requests.`, 'bad']);
-  }
-  for (const node of nodes) {
-    if (!node.online) found.push([`Node ${node.id} is offline.`, 'warn']);
-    if (node.offlineReplicas) found.push([`Node ${node.id} has ${plural(node.offlineReplicas, 'offline replica')}.`, 'warn']);
-  }
-  if (!stale) for (const id of staleNodes) found.push([`Node ${id} is cut off from other nodes.`, 'warn']);
-  for (const { message } of problems) found.push([sentence(message), 'warn']);
-  if (underReplicated) found.push([`Replicas are out of sync in ${plural(underReplicated, 'partition')}.`, 'warn']);
-  return found;
+function healthNotices({ stale, problems, warnings }) {
+  const findings = [...problems, ...warnings];
+  const steps = new Set(findings.flatMap((finding) => finding.next_step ?? []));
+  return [
+    stale && notice('This node does not hear from all leaders, so this page may be outdated. Try the console of another node.', 'bad'),
+    ...findings.map(({ message, critical }) => notice(sentence(message), critical ? 'bad' : 'warn')),
+    ...[...steps].map((step) => notice(`Next step: ${step}`, 'info')),
+  ];
 }
 
 /** One cell per shard. Busy time is shaded on an absolute scale, the rest relative to the largest value. */

@@ -1,0 +1,117 @@
+//! Turns an image and the responses of the nodes into the health report.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use metadata::{Image, NodeId};
+
+use super::availability::{Availability, FULL_DISKS, Replicas};
+use super::intent;
+use super::report::{Finding, Report, Step};
+use crate::QuorumSize;
+
+/// What a node knows besides its image. A node that was not asked counts as the image has it.
+#[derive(Debug, Default)]
+pub struct Survey {
+    /// Whether a majority of the voters confirms a metadata leader.
+    pub has_majority: bool,
+    pub voters: Vec<NodeId>,
+    /// The nodes that follow the metadata log without a vote.
+    pub observers: Vec<NodeId>,
+    pub responses: BTreeMap<NodeId, NodeState>,
+    /// Nodes that were asked, and show no sign of life.
+    pub silent: BTreeSet<NodeId>,
+}
+
+/// What is known about a running node.
+#[derive(Debug, Default)]
+pub struct NodeState {
+    pub problems: Vec<Finding>,
+    pub warnings: Vec<Finding>,
+    pub may_be_stale: bool,
+    pub is_controller: bool,
+    pub voters_intended: usize,
+}
+
+/// The health of the cluster. Visits every partition, so call it off the shard.
+pub fn assess(image: &Image, mut size: QuorumSize, survey: Survey) -> Report {
+    let availability = availability(image, &survey);
+    let (mut of_nodes, mut warnings, mut candidates) = (Vec::new(), Vec::new(), Vec::new());
+    for (node, state) in survey.responses {
+        if state.is_controller && !state.may_be_stale && !image.is_drained(node) {
+            candidates.push(node);
+        }
+        size.intended = size.intended.max(state.voters_intended);
+        let name =
+            |it: Finding| Finding { message: format!("node {}: {}", node.0, it.message), ..it };
+        let problems = state.problems.into_iter().filter(|it| it.kind != FULL_DISKS);
+        of_nodes.extend(problems.map(name).map(with_step));
+        warnings.extend(state.warnings.into_iter().map(name));
+    }
+    warnings.extend(intent::pending_classes(image));
+    let spare = candidates.iter().copied().find(|node| !survey.voters.contains(node));
+    let of_cluster = [
+        intent::too_few_voters(size, spare),
+        intent::too_few_replicas(image),
+        intent::unknown_leader_racks(image),
+    ];
+    let stale = availability.cut_off.union(&availability.silent).filter(|it| image.is_live(**it));
+    Report {
+        availability: Some(availability.summary()),
+        problems: of_cluster.into_iter().flatten().chain(of_nodes).collect(),
+        warnings,
+        stale_nodes: stale.map(|node| node.0).collect(),
+        voters_intended: size.intended,
+        voter_candidates: candidates.iter().map(|node| node.0).collect(),
+    }
+}
+
+fn availability(image: &Image, survey: &Survey) -> Availability {
+    let reporting = |condition: fn(&NodeState) -> bool| {
+        survey.responses.iter().filter(|(_, it)| condition(it)).map(|(node, _)| *node).collect()
+    };
+    let brokers: BTreeSet<NodeId> = image.brokers().map(|(node, _)| *node).collect();
+    let voters: BTreeSet<NodeId> = survey.voters.iter().copied().collect();
+    // A removed node follows the log until it learns of its removal.
+    let joining = survey.observers.iter().filter(|node| !image.removed.contains_key(*node));
+    let unregistered = joining.chain(&voters).filter(|node| !image.nodes.contains_key(*node));
+    // Nothing depends on a dedicated controller without a vote.
+    let fenced =
+        brokers.union(&voters).filter(|id| image.nodes.get(*id).is_some_and(|it| it.fenced));
+    let mut availability = Availability {
+        has_majority: survey.has_majority,
+        controllers: &voters - &brokers,
+        unregistered: unregistered.copied().collect(),
+        fenced: fenced.copied().collect(),
+        brokers,
+        silent: survey.silent.clone(),
+        cut_off: reporting(|it| it.may_be_stale),
+        full_disks: reporting(|it| it.problems.iter().any(|it| it.kind == FULL_DISKS)),
+        maintenance: image.nodes_in_maintenance().collect(),
+        partitions: Default::default(),
+    };
+    for topic in image.topics() {
+        for placement in (0..).map_while(|index| image.placement(topic, index)) {
+            let (replicas, offline) =
+                (Replicas::of(image, &placement), image.offline_replicas(&placement));
+            availability.add_partition(&topic.name, placement.id.index, &replicas, &offline);
+        }
+    }
+    availability
+}
+
+/// Adds the step to a problem that a node has reported. The message has the details, and any
+/// command that gives up records.
+fn with_step(problem: Finding) -> Finding {
+    let step = match problem.kind.as_str() {
+        "stalled-disks" => Step::wait_after("repair or replace the drive that hangs"),
+        "store-failing" => Step::wait_after("make the object store available again"),
+        "store-not-configured" => Step::wait_after("restart the node with an object store"),
+        "missing-objects" => Step::wait_after("put the missing objects back"),
+        "unknown-objects" => Step::new(
+            "restore the unknown records that you need before you clean the store; list them with",
+            "store clean --dry-run",
+        ),
+        _ => return problem,
+    };
+    problem.with(&step)
+}

@@ -1,0 +1,89 @@
+//! Voters, replicas, racks and classes that differ from what the operator has asked for.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use metadata::{Image, NodeId, Redundancy, class_of};
+
+use super::report::{Finding, Step, examples};
+use crate::QuorumSize;
+
+/// `spare` is a node that could become a voter.
+pub(super) fn too_few_voters(size: QuorumSize, spare: Option<NodeId>) -> Option<Finding> {
+    let QuorumSize { voters, intended } = size;
+    let message = format!(
+        "the metadata quorum has {voters} of {intended} voters, and tolerates {} failed voters \
+         instead of {}; add a voter, or shorten controller.quorum.voters if fewer are intended",
+        voters.saturating_sub(1) / 2,
+        intended / 2
+    );
+    let step = match spare {
+        Some(NodeId(node)) => Step::new("add a voter with", format!("cluster voter add {node}")),
+        None => {
+            Step::new("start a new node with the controller role, and repeat", "cluster health")
+        }
+    };
+    (size.missing() > 0).then(|| Finding::new("too-few-voters", message, Vec::new()).with(&step))
+}
+
+pub(super) fn too_few_replicas(image: &Image) -> Option<Finding> {
+    let (mut topics, mut affected) = (BTreeMap::new(), Vec::new());
+    for id in Redundancy::all_lacking(image) {
+        let name = &*image.topic_by_id(id.topic)?.name;
+        topics.insert(name, image.redundancy.factor(id.topic)?);
+        affected.push(format!("{name}-{}", id.index));
+    }
+    affected.sort();
+    let step = match topics.values().max()?.saturating_sub(image.live_nodes().count()) {
+        0 => Step::wait_after("let the new replicas catch up"),
+        brokers => Step::wait_after(&format!("start {brokers} more broker(s)")),
+    };
+    let message = format!(
+        "partitions with fewer replicas than before the recovery ({}): {}; they regain them once \
+         there are enough nodes, or set a lower factor with `millrace topic alter --replication`",
+        affected.len(),
+        examples(&Vec::from_iter(topics.iter().map(|(name, it)| format!("{name} needs {it}")))),
+    );
+    Some(Finding::new("too-few-replicas", message, affected).with(&step))
+}
+
+/// A pin is accepted before its rack has a node, so only this reveals a misspelt rack.
+pub(super) fn unknown_leader_racks(image: &Image) -> Option<Finding> {
+    let known: BTreeSet<&str> = image.brokers().filter_map(|(_, it)| it.rack.as_deref()).collect();
+    let is_unknown = |rack: &&String| !known.contains(rack.as_str());
+    let (topic, rack) = image.pinned_topics().find_map(|topic| {
+        Some((&topic.name, topic.config.leader_racks.iter().find(is_unknown)?))
+    })?;
+    let message = format!(
+        "the leaders of topic {topic} are pinned to the rack {rack}, which no broker has; correct \
+         millrace.leader.racks or broker.rack"
+    );
+    let step = Step::new(
+        "start a broker in that rack, pin the topic to another rack, or remove the pin with",
+        format!("topic alter {topic} --config millrace.leader.racks="),
+    );
+    Some(Finding::new("unknown-leader-rack", message, vec![rack.clone()]).with(&step))
+}
+
+/// The partitions that [`crate::follow_pins`] has yet to move to a group of their topic's class.
+pub(super) fn pending_classes(image: &Image) -> Option<Finding> {
+    let (mut affected, mut in_maintenance) = (Vec::new(), None);
+    for topic in image.topics_changing_class() {
+        let groups = topic.partitions.iter().map(|it| it.group).enumerate();
+        for (index, group) in groups.filter(|(_, it)| class_of(*it) != topic.config.class) {
+            affected.push(format!("{}-{index}", topic.name));
+            let mut voters = image.voters(group).iter().copied();
+            in_maintenance = in_maintenance.or(voters.find(|it| image.is_in_maintenance(*it)));
+        }
+    }
+    let step = match in_maintenance {
+        Some(NodeId(node)) => Step::new(
+            format!("when the work on node {node} is done, let the class change with"),
+            format!("cluster maintenance disable {node}"),
+        ),
+        None => {
+            Step::new("a class changes once all replicas are in sync; check with", "cluster health")
+        }
+    };
+    let title = "partitions that wait to change their millrace.class";
+    Some(Finding::listing("class-change-pending", title, affected)?.with(&step))
+}

@@ -1,0 +1,142 @@
+//! The health report and its steps, as decisions on an image.
+
+use controller::QuorumSize;
+use controller::health::{Finding, NodeState, PartitionHealth, Report, Survey, assess};
+use metadata::{
+    BalancerRecord, ConfigChange, ConfigResource, Image, MetadataRecord, NodeId, PartitionId,
+    RaftGroupId,
+};
+
+use crate::planned_work::{TOPIC, cluster, ids};
+
+const THREE_VOTERS: QuorumSize = QuorumSize { voters: 3, intended: 3 };
+const FIRST: PartitionId = PartitionId { topic: TOPIC, index: 0 };
+const WAIT: &str = "millrace cluster health --wait 600";
+
+fn survey(silent: &[i32]) -> Survey {
+    let (voters, silent) = (ids(&[1, 2, 3]), ids(silent).into_iter().collect());
+    Survey { has_majority: true, voters, silent, ..Survey::default() }
+}
+
+fn problems(image: &Image, survey: Survey) -> Vec<Finding> {
+    let Report { availability, problems, .. } = assess(image, THREE_VOTERS, survey);
+    [availability.unwrap().problems, problems].concat()
+}
+
+/// Checks the messages, and that all problems have the same command.
+#[track_caller]
+fn assert_problems(found: &[Finding], messages: &[&str], command: &str) {
+    assert_eq!(Vec::from_iter(found.iter().map(|it| &it.message)), messages);
+    found.iter().for_each(|it| assert_eq!(it.command.as_deref(), Some(command), "{it:?}"));
+}
+
+fn fence(image: &mut Image, nodes: &[i32]) {
+    ids(nodes).into_iter().for_each(|node| image.apply(&MetadataRecord::Fence { node }).unwrap());
+}
+
+fn begin_maintenance(image: &mut Image, node: i32) {
+    let record = BalancerRecord::Maintenance { node: NodeId(node), is_enabled: true };
+    image.apply(&MetadataRecord::Balancer(record)).unwrap();
+}
+
+#[test]
+fn a_node_that_is_down_counts_before_it_is_fenced_but_is_not_given_up() {
+    let image = cluster(&[&[1, 2, 3], &[2, 3, 1]]);
+    assert_eq!(problems(&image, survey(&[])), []);
+    let expected = [
+        "nodes that do not respond (1): 2",
+        "partitions without a working leader (1): t-1",
+        "under-replicated partitions (1): t-0",
+    ];
+    assert_problems(&problems(&image, survey(&[2])), &expected, WAIT);
+}
+
+#[test]
+fn a_partition_without_its_followers_is_offline_although_the_image_has_its_leader() {
+    let mut image = cluster(&[&[2, 4, 5]]);
+    image.controller = Some(NodeId(1));
+    fence(&mut image, &[4, 5]);
+    let expected = [
+        "fenced nodes (2): 4, 5",
+        "partitions without a working leader (1): t-0",
+        "offline replicas (2): t-0 on node 4, t-0 on node 5",
+    ];
+    let command = "millrace cluster recover --lost-nodes 4,5";
+    assert_problems(&problems(&image, survey(&[])), &expected, command);
+    let placement = image.placement_by_id(FIRST).unwrap();
+    assert_eq!(PartitionHealth::of(&image, &placement), PartitionHealth::Offline);
+
+    assert_eq!(image.serving_leader(&placement), Some(NodeId(2)), "fenced nodes may replicate");
+    image.silent_leaders.insert(placement.group);
+    assert_eq!(image.serving_leader(&placement), None);
+
+    begin_maintenance(&mut image, 4);
+    assert_problems(&problems(&image, survey(&[])), &expected, WAIT);
+}
+
+#[test]
+fn without_a_majority_a_fenced_node_that_responds_is_not_given_up() {
+    let mut image = cluster(&[&[1, 2, 4]]);
+    fence(&mut image, &[4]);
+    let found = problems(&image, Survey { has_majority: false, ..survey(&[2, 3]) });
+    assert!(found[0].message.contains("cannot know"), "{found:?}");
+    assert_eq!(found[0].command.as_deref(), Some("millrace cluster recover --lost-nodes 2,3"));
+    assert!(found.iter().all(|it| it.kind != "offline-partitions"), "{found:?}");
+}
+
+#[test]
+fn failed_files_on_a_live_node_lead_to_its_drives() {
+    let mut image = cluster(&[&[1, 2, 3]]);
+    image.offline.set(NodeId(3), [(FIRST, RaftGroupId(1))].into());
+    let expected = ["under-replicated partitions (1): t-0", "offline replicas (1): t-0 on node 3"];
+    assert_problems(&problems(&image, survey(&[])), &expected, "millrace drive list");
+}
+
+#[test]
+fn a_voter_or_a_joining_node_is_a_problem_until_it_has_registered() {
+    let mut image = cluster(&[&[1]]);
+    image.remove_node(NodeId(6), false);
+    let survey = Survey { voters: ids(&[1, 2, 7]), observers: ids(&[5, 6, 8]), ..survey(&[]) };
+    let expected = ["nodes that have not registered yet (2): 7, 8"];
+    assert_problems(&problems(&image, survey), &expected, WAIT);
+}
+
+#[test]
+fn the_largest_intent_counts_and_a_silent_or_stale_node_is_named_and_is_no_candidate() {
+    let state = |voters_intended, may_be_stale| {
+        let problems = vec![Finding::new("k", "m".to_owned(), Vec::new())];
+        let warnings = problems.clone();
+        NodeState { problems, warnings, may_be_stale, is_controller: true, voters_intended }
+    };
+    let responses = [(NodeId(4), state(5, true)), (NodeId(5), state(3, false))].into();
+    let report = assess(&cluster(&[&[1]]), THREE_VOTERS, Survey { responses, ..survey(&[3]) });
+    assert_eq!((report.stale_nodes, report.voter_candidates), (vec![3, 4], vec![5]));
+    let expected =
+        ["nodes that do not respond (1): 3", "nodes that are cut off from other nodes (1): 4"];
+    assert_problems(&report.availability.unwrap().problems, &expected, WAIT);
+    let [voters, first, second] = &report.problems[..] else { panic!("{:?}", report.problems) };
+    assert!(voters.message.contains("has 3 of 5 voters, and tolerates 1"), "{voters:?}");
+    assert_eq!(voters.command.as_deref(), Some("millrace cluster voter add 5"));
+    assert_eq!([&first.message, &second.message], ["node 4: m", "node 5: m"]);
+    assert_eq!(report.warnings, report.problems[1..]);
+}
+
+#[test]
+fn a_pending_class_is_a_warning_that_names_the_maintenance_in_its_way() {
+    let mut image = cluster(&[&[1, 2, 3]]);
+    begin_maintenance(&mut image, 3);
+    let changes =
+        vec![ConfigChange { key: "millrace.class".into(), value: Some("latency".into()) }];
+    let resource = ConfigResource::Topic(TOPIC);
+    image.apply(&MetadataRecord::AlterConfig { resource, changes }).unwrap();
+    let warnings = assess(&image, THREE_VOTERS, survey(&[])).warnings;
+    let expected = ["partitions that wait to change their millrace.class (1): t-0"];
+    assert_problems(&warnings, &expected, "millrace cluster maintenance disable 3");
+}
+
+#[test]
+fn a_message_names_a_few_partitions_and_the_problem_lists_all() {
+    let found = problems(&cluster(&[&[2][..]; 100]), survey(&[2]));
+    assert!(found[1].message.ends_with("t-8, t-9, ..."), "{}", found[1].message);
+    assert_eq!(found[1].affected.len(), 100);
+}
