@@ -300,8 +300,7 @@ fn wait_until_released(client: &mut Client, drive: &Drive) -> Result<()> {
         for DirContent { path, kind, .. } in &needed {
             let remedy = match kind {
                 ContentKind::SpillLog => {
-                    "it is the spill log of an offline replica; bring that replica back, or delete \
-                     its topic"
+                    "it is the spill log of an offline replica; bring that replica back"
                 }
                 ContentKind::Stray => {
                     "its records may exist nowhere else; move it away, or delete it with \

@@ -36,7 +36,7 @@ async fn learn_cluster_id(shard: &ShardContext, image: &Image, peers: &Rc<Peers>
     if !known.is_empty() {
         node.fail(format!(
             "{} belongs to cluster {known}, but the voters are cluster {}; name the voters of \
-             that cluster or use an empty directory",
+             that cluster, or keep this directory and use a new one",
             node.config.data_dir.display(),
             image.cluster_id
         ));

@@ -60,8 +60,8 @@ pub(crate) async fn find_or_found(
         let (pending, foreign) = (with(Poll::Pending), with(Poll::OtherCluster));
         if 2 * foreign.len() > others.len() {
             return Err(StartError::Metadata(format!(
-                "{} belongs to another cluster than {}; name the voters of its own cluster or use \
-                 an empty directory",
+                "{} belongs to another cluster than {}; name the voters of its own cluster, or keep \
+                 this directory and use a new one",
                 config.data_dir.display(),
                 foreign.join(",")
             )));

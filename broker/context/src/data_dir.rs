@@ -126,7 +126,9 @@ pub enum DataDirError {
         cause: String,
     },
     /// An identity file that does not parse.
-    #[error("{path} is corrupt ({reason}); restore it from a backup or use an empty directory")]
+    #[error(
+        "{path} is corrupt ({reason}); put a valid copy back, or keep the directory and use a new one"
+    )]
     Corrupt {
         /// The identity file.
         path: PathBuf,

@@ -31,7 +31,7 @@ pub enum CapacityRecord {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
     "Broker {} has {replicas} partition replicas and cannot take {added} more: its limit is \
-     {limit} ({KEY}). Delete topics, add brokers, or raise millrace.memory.bytes or {KEY}.",
+     {limit} ({KEY}). Add brokers, raise millrace.memory.bytes or {KEY}, or delete unused topics.",
     node.0
 )]
 pub struct PartitionLimitError {

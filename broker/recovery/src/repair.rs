@@ -167,7 +167,7 @@ impl Repairer {
                             tracing::error!(
                                 partition, base_offset, %error,
                                 "cannot repair a segment; start a replica with a valid copy, or \
-                                 delete the records"
+                                 move consumers past it with `millrace group seek`"
                             );
                         }
                         has_failed = true;

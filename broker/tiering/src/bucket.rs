@@ -251,7 +251,8 @@ impl Bucket {
         if self.store.health.corruption_log.is_due(LOG_INTERVAL) {
             tracing::error!(
                 partition, key, %error,
-                "a remote segment is corrupt or missing; restore the object or delete its records"
+                "a remote segment is corrupt or missing; restore the object, or move consumers \
+                 past it with `millrace group seek`"
             );
         }
     }

@@ -68,7 +68,8 @@ impl Findings {
             Some((first, last)) => {
                 let message = format!(
                     "the object store lacks {} segment(s) of {name}, between offsets {first} and \
-                     {last}; put the objects back, or give the records up with `millrace topic trim`",
+                     {last}; put the objects back, or move consumers past them with `millrace group \
+                     seek`; `millrace topic trim` ends this report, but deletes all earlier records too",
                     missing.len()
                 );
                 if before.missing.len() < missing.len() {

@@ -181,7 +181,10 @@ impl Scrubber {
         let gauge = &metrics.scrub_corrupt_segments;
         gauge.set(gauge.get().max(self.corrupt_segments.get()));
         let remedy = match !self.membership.has_other_replicas(partition.id) {
-            true => "no other replica exists: restore the segment or delete its records",
+            true => {
+                "no other replica exists: restore the segment, or move consumers past it \
+                 with `millrace group seek`"
+            }
             false => "it will be repaired from another replica; check this node's disk",
         };
         tracing::error!(partition = partition.name(), %error, "scrubber found a corrupt segment; {remedy}");

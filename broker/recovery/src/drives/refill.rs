@@ -26,7 +26,8 @@ pub(crate) enum Readiness {
 
 /// The log message for [`Readiness::Lost`].
 pub(crate) const LOST: &str = "its records were on a drive that was replaced or removed, and no \
-    other replica has them; restore that drive, delete the topic, or set \
+    other replica has them; restore that drive; if it is gone for good, save the topic's \
+    backup with `millrace restore --suffix` if it has one, and then set \
     millrace.log.dirs.discard.lost=true to continue without them";
 
 /// Chooses the drive on which an offline replica is rebuilt.

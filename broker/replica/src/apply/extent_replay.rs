@@ -31,7 +31,7 @@ use crate::partitions::partition::Partition;
 #[derive(Debug, thiserror::Error)]
 #[error(
     "failed to recover acknowledged records from a segment ({0}); make the file accessible again, or \
-     remove it to continue without its records"
+     move it aside to continue without its records"
 )]
 pub struct UnreadableExtent(LogError);
 

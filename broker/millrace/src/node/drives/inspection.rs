@@ -79,7 +79,7 @@ impl Content {
                     None if !has_data => Candidate::Blank,
                     _ => Candidate::Unusable(format!(
                         "{} also holds a node's data, written without the other directories; \
-                         empty it, or restart without them to use that data instead",
+                         move that data aside, or restart without them to use it instead",
                         dir.display()
                     )),
                 }
