@@ -18,7 +18,7 @@ use context::DiskLag;
 use metadata::{METADATA_SHARD, NodeId};
 use replica::ReplicaShard;
 use rpc::PeerId;
-use runtime::fs::drive_stats;
+use runtime::fs::drive_progress;
 use runtime::task::{self, Class};
 use runtime::time::sleep;
 use serde::{Deserialize, Serialize};
@@ -76,7 +76,7 @@ impl PendingWrites {
 }
 
 fn is_a_drive_stuck() -> bool {
-    let mut busy = drive_stats().into_iter().filter(|drive| drive.is_busy);
+    let mut busy = drive_progress().filter(|drive| drive.is_busy);
     busy.any(|drive| drive.last_piece_end.is_none_or(|end| end.elapsed() > DiskLag::ROUND))
 }
 

@@ -6,7 +6,7 @@
 use std::pin::pin;
 use std::time::Duration;
 
-use runtime::fs::drive_stats;
+use runtime::fs::drive_progress;
 use runtime::time::{Instant, timeout};
 
 /// One file may hang on a drive that is otherwise at work.
@@ -23,7 +23,7 @@ pub(super) async fn unless_stalled<T>(
         if let Ok(written) = timeout(wait, write.as_mut()).await {
             return Some(written);
         }
-        let progress = drive_stats().iter().filter_map(|drive| drive.last_piece_end).max()?;
+        let progress = drive_progress().filter_map(|drive| drive.last_piece_end).max()?;
         let deadline = (progress + limit).min(began + BUSY_WAIT_MAX);
         wait = deadline.saturating_duration_since(Instant::now());
     }

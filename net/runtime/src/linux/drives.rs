@@ -21,6 +21,11 @@ pub(super) fn queue_of(fd: &OwnedFd) -> Arc<DriveQueue> {
     Arc::clone(queues.entry((stat.stx_dev_major, stat.stx_dev_minor)).or_default())
 }
 
+/// Every queue.
+pub fn queues() -> Vec<Arc<DriveQueue>> {
+    QUEUES.lock().unwrap_or_else(PoisonError::into_inner).values().cloned().collect()
+}
+
 /// Every queue, with the name of its device as `iostat` shows it, or else the device's numbers.
 pub fn all() -> Vec<(String, Arc<DriveQueue>)> {
     let queues = QUEUES.lock().unwrap_or_else(PoisonError::into_inner).clone();

@@ -35,6 +35,11 @@ impl Disk {
     }
 }
 
+/// The queues of the current node.
+pub fn queues() -> Vec<Arc<DriveQueue>> {
+    all().into_iter().map(|(_, queue)| queue).collect()
+}
+
 /// The queues of the current node, with the directories of their volumes.
 pub fn all() -> Vec<(String, Arc<DriveQueue>)> {
     let disk = disk();

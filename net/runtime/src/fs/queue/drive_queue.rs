@@ -55,17 +55,30 @@ pub struct DriveStats {
     pub budget_bytes: u64,
     /// The latency of a small commit on the idle drive; `None` before the first.
     pub commit_floor: Option<Duration>,
-    /// Whether a piece of queued work is in flight.
-    pub is_busy: bool,
-    /// When the drive last completed a piece of queued work.
-    pub last_piece_end: Option<Instant>,
     /// The WAL's writes, which never wait.
     pub commits: ClassStats,
     /// The work of each class of [`IoClass::ALL`].
     pub classes: [ClassStats; IoClass::ALL.len()],
 }
 
-/// The queues of the drives that this process has used.
+/// Whether a drive completes its queued work.
+#[derive(Clone, Copy, Debug)]
+pub struct DriveProgress {
+    /// Whether a piece of queued work is in flight.
+    pub is_busy: bool,
+    /// When the drive last completed a piece of queued work.
+    pub last_piece_end: Option<Instant>,
+}
+
+/// The progress of the drives that this process has used.
+pub fn drive_progress() -> impl Iterator<Item = DriveProgress> {
+    world::drives::queues().into_iter().map(|queue| {
+        let state = queue.current();
+        DriveProgress { is_busy: !state.scheduler.is_idle(), last_piece_end: state.last_piece_end }
+    })
+}
+
+/// The queues of those drives. Blocks, to read the names of their devices.
 pub fn drive_stats() -> Vec<DriveStats> {
     let stats = |(device, queue): (String, Arc<DriveQueue>)| {
         let state = queue.current();
@@ -73,8 +86,6 @@ pub fn drive_stats() -> Vec<DriveStats> {
             device,
             budget_bytes: state.budget.bytes(),
             commit_floor: state.budget.floor(),
-            is_busy: !state.scheduler.is_idle(),
-            last_piece_end: state.last_piece_end,
             commits: state.commits,
             classes: IoClass::ALL.map(|class| state.scheduler.stats(class)),
         }
