@@ -135,6 +135,7 @@ impl Issuer {
                 (200, state.behaviour.user_info.to_string())
             }
             "GET /realm/me" => (401, String::new()),
+            "GET /realm/lenient" => (200, state.behaviour.user_info.to_string()),
             "GET /realm/overloaded" => (503, String::new()),
             "POST /realm/token" => {
                 assert_eq!(header("Content-Type: "), Some("application/x-www-form-urlencoded"));

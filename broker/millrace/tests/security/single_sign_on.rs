@@ -249,6 +249,29 @@ fn user_info_completes_only_a_valid_token_of_the_same_subject() {
 }
 
 #[test]
+fn unusable_user_info_does_not_log_a_user_in_without_roles() {
+    let setup = Setup::start(&[KAFKA]);
+    let log_in = |user_info: Value| {
+        setup.issuer.behave(Behaviour {
+            discovery: json!({ "userinfo_endpoint": format!("{}/lenient", setup.issuer.url) }),
+            access_claims: json!({ "sub": "u", "groups": null }),
+            user_info,
+            ..Behaviour::default()
+        });
+        setup.begin().finish()
+    };
+    for (user_info, reason) in [
+        (json!("e30.e30.c2ln"), "turn off its signing"),
+        (json!({ "groups": ["g"] }), "not JSON with a subject"),
+        (json!({ "sub": "u", "groups": [7] }), "millrace.oauth.groups.claim.name"),
+        (json!({ "sub": "u", "_claim_names": { "groups": "source" } }), "leaves out the groups"),
+    ] {
+        setup.assert_fails(&log_in(user_info), 401, reason);
+    }
+    assert_eq!(log_in(json!({ "sub": "alias" })).json["principal"], "User:u");
+}
+
+#[test]
 fn an_outage_of_user_info_does_not_log_a_user_in_without_roles() {
     let setup = Setup::start(&[KAFKA]);
     setup.issuer.behave(Behaviour {

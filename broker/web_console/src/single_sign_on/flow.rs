@@ -9,7 +9,7 @@ use std::sync::Arc;
 use authentication::{TokenIssuer, is_web_url};
 use http_server::{Admission, Broker, Caller, Request, blocking};
 use runtime::time::wall_clock_ms;
-use sasl::oauth::IdTokenRequest;
+use sasl::oauth::{IdTokenRequest, TokenError};
 use serde::Deserialize;
 use tokio::sync::Semaphore;
 
@@ -227,13 +227,18 @@ impl SingleSignOn {
         };
         // UserInfo may reject an access token for the cluster, as Entra ID's does, or know its user
         // under another subject, as Okta's does. The token then counts as it does for a client.
+        // Otherwise unknown groups must not pass as none, because a role may be denied something.
         let access = match user_info(&tokens.access_token) {
-            // An outage must not take away a role that is denied something.
-            Err(outage @ SignOnError::Unavailable { .. }) => return Err(outage.clone()),
-            user_info => verify(&tokens.access_token, user_info.unwrap_or(None)),
+            Ok(user_info) => verify(&tokens.access_token, user_info),
+            Err(SignOnError::UserInfoRejected(_)) => verify(&tokens.access_token, None),
+            Err(error) => return Err(error.clone()),
         };
-        let caller = access.or_else(|_| verify(&tokens.access_token, None)).or_else(|access| {
-            // Unknown groups must not pass as none, because a role may be denied something.
+        let access =
+            access.or_else(|reason| match reason == TokenError::OtherUserInfo.to_string() {
+                true => verify(&tokens.access_token, None),
+                false => Err(reason),
+            });
+        let caller = access.or_else(|access| {
             verify(&tokens.id_token, user_info(&tokens.id_token).map_err(Clone::clone)?)
                 .map_err(|id| SignOnError::NotAccepted { access, id })
         })?;
