@@ -3,12 +3,13 @@
 //!
 //! Requests and responses cross nodes as postcard, so their variants and fields keep their order.
 
+use std::ops::Range;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use cluster::{Method, PeerCall};
+use cluster::{Extended, Method, PeerCall};
 use group_coordinator::GroupError;
 use metadata::{PartitionId, PartitionPlacement};
 use replica::{AppendError, AppendPart, Origin};
@@ -110,17 +111,26 @@ struct HighWatermark(PartitionId);
 
 impl PeerCall for HighWatermark {
     const METHOD: Method = Method::ShareHighWatermark;
-    type Response = Option<i64>;
+    /// Extended by the earliest offset.
+    type Response = Extended<Option<i64>, i64>;
 }
 
 impl HighWatermark {
-    pub(crate) async fn serve(self, shard: Rc<ShareShard>) -> Option<i64> {
-        shard.led(self.0).ok().map(|partition| partition.state().high_watermark())
+    pub(crate) async fn serve(self, shard: Rc<ShareShard>) -> Extended<Option<i64>, i64> {
+        let Ok(partition) = shard.led(self.0) else { return Extended(None, None) };
+        let state = partition.state();
+        Extended(Some(state.high_watermark()), Some(state.earliest_offset()))
     }
 }
 
-pub(crate) async fn high_watermark(shard: &Rc<ShareShard>, id: PartitionId) -> Option<i64> {
-    call(shard, shard.images.current().placement_by_id(id), HighWatermark(id)).await?
+/// The offsets from the earliest to the high watermark.
+pub(crate) async fn retained_offsets(
+    shard: &Rc<ShareShard>,
+    id: PartitionId,
+) -> Option<Range<i64>> {
+    let partition = shard.images.current().placement_by_id(id);
+    let Extended(end, start) = call(shard, partition, HighWatermark(id)).await?;
+    Some(start.unwrap_or(0)..end?)
 }
 
 #[derive(Serialize, Deserialize)]

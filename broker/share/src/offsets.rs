@@ -8,7 +8,7 @@ use metadata::{PartitionId, TopicId};
 use runtime::time::{Instant, sleep};
 use share_coordinator::{Request, Response, ShareError, Summary};
 
-use crate::leader_call::{call_share_coordinator, high_watermark};
+use crate::leader_call::{call_share_coordinator, retained_offsets};
 use crate::persistence::RETRY_PAUSE;
 use crate::{SHARE_STATE_TOPIC, ShareGroupError, ShareShard, partition_id, partition_key};
 
@@ -21,7 +21,7 @@ pub struct Position {
     pub id: PartitionId,
     pub leader_epoch: i32,
     pub start_offset: i64,
-    /// The unfinished offsets below the high watermark; `None` if the leader did not respond.
+    /// The unfinished offsets that the log still has; `None` if the leader did not respond.
     pub lag: Option<i64>,
 }
 
@@ -45,8 +45,9 @@ impl ShareShard {
         let position = async |summary: &Summary| {
             let Summary { leader_epoch, start_offset, delivery_complete_count, .. } = *summary;
             let id = partition_id(summary.partition);
-            let end = high_watermark(self, id).await;
-            let lag = end.map(|end| (end - start_offset - delivery_complete_count).max(0));
+            let finished = start_offset + delivery_complete_count;
+            let retained = retained_offsets(self, id).await;
+            let lag = retained.map(|it| (it.end - finished.max(it.start)).max(0));
             Position { id, leader_epoch, start_offset, lag }
         };
         let mut positions = Vec::with_capacity(summaries.len());

@@ -102,10 +102,14 @@ impl<'a> GroupAdmin<'a> {
         let key = |it: &CommittedOffset| (it.topic.clone(), it.partition);
         let mut lags = TopicOffsets::from_iter(match group.group_type == SHARE {
             true => self.client.share_offsets(&group_id(&group.id), |partition| partition.lag)?,
-            false => group.offsets.iter().filter_map(|it| Some((key(it), it.lag()?))).collect(),
+            false => group
+                .offsets
+                .iter()
+                .filter_map(|it| Some((key(it), it.offsets_to_end()?)))
+                .collect(),
         });
         let topics = group.offsets.chunk_by(|a, b| a.topic == b.topic);
-        for offsets in topics.filter(|all| all.iter().any(|it| it.lag() > Some(0))) {
+        for offsets in topics.filter(|all| all.iter().any(|it| it.offsets_to_end() > Some(0))) {
             let starts = match self.client.bounds(&offsets[0].topic) {
                 Err(ClientError::NoTopic { .. }) => continue,
                 bounds => bounds?.1,

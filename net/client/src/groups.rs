@@ -75,8 +75,14 @@ pub struct CommittedOffset {
 }
 
 impl CommittedOffset {
-    /// The offsets from the committed one to the end. [`GroupAdmin::lags`] omits deleted records.
+    /// The offsets from the committed one to the end.
+    // A field for the log's start would break the callers that construct this type.
+    #[deprecated(note = "counts deleted records; use `GroupAdmin::lags`")]
     pub fn lag(&self) -> Option<i64> {
+        self.offsets_to_end()
+    }
+
+    pub(crate) fn offsets_to_end(&self) -> Option<i64> {
         Some((self.end_offset? - self.committed?).max(0))
     }
 }
@@ -227,7 +233,7 @@ mod tests {
     fn lag_counts_unread_records_and_needs_both_offsets() {
         let lag = |committed, end_offset| {
             let (topic, member) = ("t".to_owned(), None);
-            CommittedOffset { topic, partition: 0, committed, end_offset, member }.lag()
+            CommittedOffset { topic, partition: 0, committed, end_offset, member }.offsets_to_end()
         };
         assert_eq!(lag(Some(4), Some(10)), Some(6));
         assert_eq!(lag(None, Some(10)), None);

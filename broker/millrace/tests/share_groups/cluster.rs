@@ -5,7 +5,7 @@ use protocol::ErrorCode;
 use super::consumer::*;
 use crate::node::cluster::{Cluster, NODES};
 use crate::node::eventually;
-use crate::node::requests::{batch, produce};
+use crate::node::requests::{batch, delete_records, produce};
 
 #[test]
 fn the_next_leader_delivers_only_what_was_not_settled() {
@@ -36,9 +36,16 @@ fn the_next_leader_delivers_only_what_was_not_settled() {
     let letters = dead_letters(&mut cluster.client(), 1);
     assert_eq!(headers(&letters[0]), "t 0 8 g 1 Offset rejected by client.");
     assert_eq!(letters[0].value, None);
-    for node in (0..NODES).filter(|node| *node != leader) {
+    let survivors = (0..NODES).filter(|node| *node != leader);
+    for node in survivors.clone() {
         eventually("the lag", || {
             (position(&mut cluster.connect(node)) == Some((3, 3))).then_some(())
         });
+    }
+    // The coordinator learns of a deletion only from a later fetch.
+    let leader = cluster.leader("t", 0);
+    delete_records(&mut cluster.connect(leader), "t", [0], 9, 5_000);
+    for node in survivors {
+        eventually("a lag of 1", || position(&mut cluster.connect(node)).filter(|it| it.1 == 1));
     }
 }
