@@ -27,7 +27,11 @@ impl ClientTelemetry {
     /// A receiver that exports to the node's metrics.
     pub fn new(node: &NodeContext) -> ClientTelemetry {
         let TelemetryConfig { payload_bytes_max, .. } = TelemetryConfig::of(&node.config.values);
-        let limits = Limits { payload_bytes_max, series: node.pools.telemetry_series.clone() };
+        let limits = Limits {
+            payload_bytes_max,
+            series: node.pools.telemetry_series.clone(),
+            instances: node.pools.telemetry_instances.clone(),
+        };
         let receiver = Receiver::new(limits, node.metrics.client_series.clone());
         ClientTelemetry {
             receiver: RefCell::new(receiver),

@@ -222,7 +222,7 @@ impl KafkaCode for share_coordinator::SessionError {
 impl KafkaCode for TelemetryError {
     fn code(&self) -> ErrorCode {
         match self {
-            Self::Throttled => ErrorCode::ThrottlingQuotaExceeded,
+            Self::Throttled | Self::TooManyInstances => ErrorCode::ThrottlingQuotaExceeded,
             Self::UnknownSubscription => ErrorCode::UnknownSubscriptionId,
             Self::UnsupportedCompression => ErrorCode::UnsupportedCompressionType,
             Self::TooLarge => ErrorCode::TelemetryTooLarge,

@@ -1,17 +1,19 @@
 //! Warns in health about the node's shared limits that are nearly full.
 //!
 //! Lives on: shard 0. Finding a largest holder visits the whole pool, so it runs on the compute
-//! thread, and only when a nearly full pool has changed by a percent. Producer states and the schema
-//! registry report themselves.
+//! thread, and only when a nearly full pool has changed by a percent. Producer states, the schema
+//! registry and the HTTP ports report themselves.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Duration;
 
 use context::NodeContext;
 use context::pools::PoolUsage;
 use limiter::name_pattern;
 use metadata::Image;
 use runtime::task::compute;
+use runtime::time::Instant;
 use security::{AclFilter, EntityName};
 
 use crate::handlers::access::{acls, quotas, roles, scram, tokens};
@@ -19,6 +21,8 @@ use crate::handlers::access::{acls, quotas, roles, scram, tokens};
 const DELETE: &str = "delete those that are unused";
 const DELETE_OR_RAISE: &str = "delete those that are unused, or raise millrace.memory.bytes";
 const RAISE: &str = "check that client, or raise millrace.memory.bytes";
+const LOWERED: &str = "other pools have taken part of their memory, so delete unused groups, or \
+    raise millrace.memory.bytes";
 
 /// Calls its last argument with each holder's name and a part of what it holds.
 type Visit = fn(&NodeContext, &Image, &mut dyn FnMut(&str, usize));
@@ -43,15 +47,16 @@ impl PoolMonitor {
         !self.reported.is_empty()
     }
 
-    /// Reports and clears the warnings.
+    /// Adjusts the pools' limits, and reports and clears the warnings.
     pub async fn check(&mut self, image: Arc<Image>) {
+        self.node.pools.share_memory(&self.node.memory);
         self.check_pools().await;
         self.check_other_limits(image).await;
     }
 
     async fn check_pools(&mut self) {
         let node = self.node.clone();
-        let pools = &node.pools;
+        let (pools, shared) = (&node.pools, node.connections.shared_memory());
         #[rustfmt::skip]
         let all = [
             ("groups and offsets", &pools.groups, "group", DELETE_OR_RAISE),
@@ -68,8 +73,13 @@ impl PoolMonitor {
             ("share partitions", &pools.share_partitions, "group", RAISE),
             ("series of client metrics", &pools.telemetry_series, "",
                 "subscribe to fewer metrics, or raise millrace.telemetry.series.max"),
+            ("clients that send metrics", &pools.telemetry_instances, "",
+                "reuse clients, or set enable.metrics.push=false in short-lived ones"),
+            ("connections with shared memory", &shared.connections, "", "use fewer local clients"),
+            ("bytes of shared memory", &shared.bytes, "", RAISE),
         ];
         for (name, pool, noun, remedy) in all {
+            let remedy = if pool.ceded() > 0 { LOWERED } else { remedy };
             let usage = PoolUsage { name, used: pool.used(), limit: pool.limit(), remedy };
             let pool = pool.clone();
             self.report(usage, move || pool.largest_holder(noun)).await;
@@ -84,13 +94,14 @@ impl PoolMonitor {
             self.tokens = (stored.iter().len(), bytes);
         }
         let replicas = node.metrics.shards.iter().map(|it| it.partitions.get() as usize).sum();
-        let (network, memory) = (node.connections.usage(), &node.memory);
+        let (memory, now) = (&node.memory, Duration::from_nanos(Instant::now().as_nanos()));
         #[rustfmt::skip]
         let all: [(_, _, _, Visit, _); 10] = [
-            ("connections", network.connections, "address", by_address,
+            ("connections", node.connections.usage(), "address", by_address,
                 "see `millrace cluster clients`, or raise max.connections and LimitNOFILE"),
-            ("bytes of shared memory", network.shared_memory_bytes, "", |_, _, _| (),
-                "raise millrace.memory.bytes"),
+            ("quota buckets", node.quota_buckets.usage(now), "user or client",
+                |node, _, add| node.quota_buckets.visit_holders(|it| add(it, 1)),
+                "reuse client ids, or set quotas by user"),
             ("partition replicas", (replicas, image.partitions_max(node.node_id())), "topic",
                 by_topic, "delete topics, add nodes, or raise millrace.node.partitions.max"),
             ("ACLs", (access.acls().len(), acls::ACLS_MAX), "principal",

@@ -1,22 +1,32 @@
-//! The connections of a port, on all its threads: their limit, and which one gives way.
+//! The connections of a port, on all its threads: their limit, its warning, and which one gives way.
 
 use std::collections::HashMap;
+use std::net::IpAddr;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
 
-use tokio::time::Instant;
+use context::NodeContext;
+use context::pools::PoolUsage;
+use tokio::sync::Notify;
+use tokio::time::{Instant, sleep};
 
 use crate::Limits;
 use crate::activity::{Activity, Stage};
 
+const WARNING_INTERVAL: Duration = Duration::from_secs(1);
+
 pub(crate) struct OpenConnections {
     limits: Limits,
     table: Mutex<Table>,
+    /// Notified by each new connection, so that an idle port needs no timer.
+    added: Notify,
 }
 
 struct Table {
     next_id: u64,
     all: HashMap<u64, Arc<Activity>>,
     by_thread: Vec<usize>,
+    addresses: HashMap<u64, IpAddr>,
     /// The idle connections of the last search with their last progress, the oldest last. A search
     /// for each new connection would make all threads wait for this table.
     idle: Vec<(Instant, u64)>,
@@ -37,9 +47,10 @@ impl OpenConnections {
             next_id: 0,
             all: HashMap::new(),
             by_thread: vec![0; threads],
+            addresses: HashMap::new(),
             idle: Vec::new(),
         };
-        Arc::new(OpenConnections { limits, table: Mutex::new(table) })
+        Arc::new(OpenConnections { limits, table: Mutex::new(table), added: Notify::new() })
     }
 
     /// Adds a connection that `acceptor` has accepted. `begin` runs before others can evict it.
@@ -49,6 +60,7 @@ impl OpenConnections {
     pub fn add<T>(
         self: &Arc<Self>,
         acceptor: usize,
+        address: IpAddr,
         begin: impl FnOnce(&Arc<Activity>) -> T,
     ) -> Option<(OpenConnection, T)> {
         let mut table = self.table();
@@ -64,7 +76,28 @@ impl OpenConnections {
         table.next_id += 1;
         table.by_thread[thread] += 1;
         table.all.insert(id, activity.clone());
+        table.addresses.insert(id, address.to_canonical());
+        self.added.notify_one();
         Some((OpenConnection { activity, thread, id, open: self.clone() }, begun))
+    }
+
+    /// Warns in health while the port is nearly full.
+    pub async fn run_warning_loop(self: Arc<Self>, node: Arc<NodeContext>, port: u16) {
+        let name = &format!("connections to HTTP port {port}");
+        let remedy = "close unused connections, or spread the clients over more nodes";
+        loop {
+            let (used, limit) = (self.table().all.len(), self.limits.connections_max);
+            let usage = PoolUsage { name, used, limit, remedy };
+            usage.report(&node.warnings, || {
+                let mut addresses: Vec<_> = self.table().addresses.values().copied().collect();
+                addresses.sort_unstable();
+                usage.largest("address", addresses.chunk_by(IpAddr::eq).map(|it| (it[0], it.len())))
+            });
+            if !usage.is_nearly_full() {
+                self.added.notified().await;
+            }
+            sleep(WARNING_INTERVAL).await;
+        }
     }
 
     fn closable(&self, table: &Table) -> Option<u64> {
@@ -102,6 +135,7 @@ impl Drop for OpenConnection {
     fn drop(&mut self) {
         let mut table = self.open.table();
         table.all.remove(&self.id);
+        table.addresses.remove(&self.id);
         table.by_thread[self.thread] -= 1;
     }
 }
@@ -113,7 +147,7 @@ mod tests {
     #[test]
     fn a_connection_goes_to_the_thread_with_the_fewest_and_else_stays_with_its_acceptor() {
         let open = OpenConnections::new(Limits::default(), 3);
-        let add = || open.add(1, |_| ()).unwrap().0;
+        let add = || open.add(1, [127, 0, 0, 1].into(), |_| ()).unwrap().0;
         let mut all: Vec<_> = (0..6).map(|_| add()).collect();
         assert_eq!(all.iter().map(|it| it.thread).collect::<Vec<_>>(), [1, 0, 2, 1, 0, 2]);
         all.pop();
@@ -123,7 +157,7 @@ mod tests {
     #[test]
     fn one_search_serves_many_evictions_and_spares_connections_that_were_used_since() {
         let open = OpenConnections::new(Limits { connections_max: 5, ..Limits::default() }, 1);
-        let add = || open.add(0, |_| ()).unwrap().0;
+        let add = || open.add(0, [127, 0, 0, 1].into(), |_| ()).unwrap().0;
         let mut all: Vec<_> = (0..6).map(|_| add()).collect();
         all[1].activity.renew();
         let _handling = all[2].activity.enter(Stage::Handling);

@@ -42,11 +42,13 @@ pub(crate) struct Site {
     /// Whether new requests are served during a drain, which then does not wait for them.
     pub serves_while_stopping: bool,
     pub cpus: SideCpus,
+    /// The node whose health warns about this port.
+    pub node: Option<Arc<NodeContext>>,
 }
 
 impl Site {
     /// A port with plain HTTP/1. Without a `node` it is never drained.
-    pub fn new(limits: Limits, budget: &Arc<Budget>, node: Option<&NodeContext>) -> Site {
+    pub fn new(limits: Limits, budget: &Arc<Budget>, node: Option<&Arc<NodeContext>>) -> Site {
         Site {
             limits,
             budget: budget.clone(),
@@ -55,7 +57,8 @@ impl Site {
             has_slow_bodies: false,
             drain: node.map(|it| it.http_drain.clone()).unwrap_or_default(),
             serves_while_stopping: false,
-            cpus: node.map(SideCpus::of).unwrap_or_default(),
+            cpus: node.map(|it| SideCpus::of(it)).unwrap_or_default(),
+            node: node.cloned(),
         }
     }
 
@@ -66,6 +69,7 @@ impl Site {
         services: Vec<S>,
     ) -> io::Result<()> {
         listener.set_nonblocking(true)?;
+        let port = listener.local_addr()?.port();
         let open = OpenConnections::new(self.limits, services.len());
         let (workers, site) = (Workers::new(self.limits.workers_max), Arc::new(self));
         // The limit of connections bounds these queues.
@@ -87,6 +91,9 @@ impl Site {
                 let thread = Rc::new(Thread { index, service: Rc::new(service), site });
                 let tasks = LocalSet::new();
                 tasks.spawn_local(thread.clone().run_inbox_loop(queue));
+                if let Some(node) = thread.site.node.clone().filter(|_| index == 0) {
+                    tasks.spawn_local(open.clone().run_warning_loop(node, port));
+                }
                 tasks.block_on(&executor, thread.run_accept_loop(listener, open, inboxes));
             };
             std::thread::Builder::new().name("http".into()).spawn(run)?;
@@ -122,8 +129,9 @@ impl<S: Service> Thread<S> {
         inboxes: Vec<UnboundedSender<Accepted>>,
     ) {
         loop {
-            let stream = match listener.accept().await.and_then(|it| it.0.into_std()) {
-                Ok(stream) => stream,
+            let accepted = listener.accept().await;
+            let (stream, peer) = match accepted.and_then(|(it, peer)| Ok((it.into_std()?, peer))) {
+                Ok(accepted) => accepted,
                 Err(error) => {
                     tracing::debug!(%error, "failed to accept an HTTP connection");
                     sleep(ACCEPT_BACKOFF).await;
@@ -131,7 +139,7 @@ impl<S: Service> Thread<S> {
                 }
             };
             let (entry, silent) = loop {
-                match open.add(self.index, |activity| activity.enter(Stage::Transferring)) {
+                match open.add(self.index, peer.ip(), |it| it.enter(Stage::Transferring)) {
                     Some(added) => break added,
                     None => sleep(ROOM_INTERVAL).await,
                 }

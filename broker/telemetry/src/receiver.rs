@@ -1,7 +1,7 @@
 //! Serves GetTelemetrySubscriptions and PushTelemetry: paces each client instance and exports what
 //! it pushes.
 //!
-//! Invariants: there are at most `INSTANCES_MAX` instances. Each has one entry in the expiry queue,
+//! Invariants: each instance counts in [`Limits::instances`], has one entry in the expiry queue,
 //! and holds its series in [`Limits::series`].
 //!
 //! Source: Kafka's `ClientMetricsManager`.
@@ -9,14 +9,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use limiter::{Holding, Pool, Requester};
+use limiter::{Holding, Pool};
 use record::{Codec, CodecError, Decompressor};
 
 use crate::export::{Series, Snapshot};
 use crate::{Client, ExportedSeries, Subscription, Subscriptions, otlp};
 
-/// Beyond this, the instance that expires next is evicted.
-const INSTANCES_MAX: usize = 16_384;
 /// An instance expires after three intervals without a request, but not sooner than this.
 const EXPIRY_MS_MIN: i64 = 60_000;
 /// Further data points of one push are dropped.
@@ -27,12 +25,15 @@ pub struct Limits {
     /// Applies before and after decompression.
     pub payload_bytes_max: usize,
     pub series: Pool,
+    pub instances: Pool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum TelemetryError {
     #[error("the request arrived before the push interval had passed")]
     Throttled,
+    #[error("the node has no room for another instance of this client")]
+    TooManyInstances,
     #[error("the subscription has changed")]
     UnknownSubscription,
     #[error("the compression type is unknown")]
@@ -63,6 +64,7 @@ struct Instance {
     expires_ms: i64,
     is_terminated: bool,
     series: Option<Holding>,
+    slot: Option<Holding>,
 }
 
 #[derive(Debug)]
@@ -87,7 +89,7 @@ impl Receiver {
         now_ms: i64,
     ) -> Result<Subscription, TelemetryError> {
         let subscription = self.subscriptions.of(client);
-        let instance = self.instance(client, &subscription, now_ms);
+        let instance = self.instance(client, &subscription, now_ms)?;
         if now_ms < instance.next_get_ms {
             return Err(TelemetryError::Throttled);
         }
@@ -104,7 +106,7 @@ impl Receiver {
         now_ms: i64,
     ) -> Result<u64, TelemetryError> {
         let (subscription, limits) = (self.subscriptions.of(client), self.limits.clone());
-        let instance = self.instance(client, &subscription, now_ms);
+        let instance = self.instance(client, &subscription, now_ms)?;
         if instance.is_terminated {
             return Err(TelemetryError::Terminated);
         }
@@ -143,8 +145,7 @@ impl Receiver {
     ) -> Result<u64, TelemetryError> {
         let previous = self.exported.snapshots().get(&client.instance_id).cloned();
         let previous = previous.unwrap_or_default();
-        let requester = Requester { client_id: client.client_id.as_str().into(), ..<_>::default() };
-        let room = previous.values.len() + self.limits.series.room(requester.holder_of(""));
+        let room = previous.values.len() + self.limits.series.room(client.holder());
         let (mut values, mut points, mut dropped) = (BTreeMap::new(), 0, 0);
         let decoded = otlp::decode(payload, |point| {
             points += 1;
@@ -163,9 +164,7 @@ impl Receiver {
         });
         decoded.map_err(|_| TelemetryError::InvalidPayload)?;
         if let Some(instance) = self.instances.get_mut(&client.instance_id) {
-            self.limits
-                .series
-                .track(&mut instance.series, values.len(), || requester.holder_of(""));
+            self.limits.series.track(&mut instance.series, values.len(), || client.holder());
         }
         let snapshot = Arc::new(Snapshot { values, expires_ms });
         self.exported.snapshots().insert(client.instance_id.clone(), snapshot);
@@ -174,24 +173,26 @@ impl Receiver {
 
     /// Removes the instances that have expired, with their series.
     pub fn expire(&mut self, now_ms: i64) {
-        while self.expiry.first().is_some_and(|(expires_ms, _)| *expires_ms <= now_ms) {
-            self.remove_oldest();
-        }
-    }
-
-    fn remove_oldest(&mut self) {
-        if let Some((_, oldest)) = self.expiry.pop_first() {
+        while self.expiry.first().is_some_and(|(expires_ms, _)| *expires_ms <= now_ms)
+            && let Some((_, oldest)) = self.expiry.pop_first()
+        {
             self.instances.remove(&oldest);
             self.exported.snapshots().remove(&oldest);
         }
     }
 
     /// Finds or creates the client's instance, and postpones its expiry.
-    fn instance(&mut self, client: &Client, current: &Subscription, now_ms: i64) -> &mut Instance {
+    fn instance(
+        &mut self,
+        client: &Client,
+        current: &Subscription,
+        now_ms: i64,
+    ) -> Result<&mut Instance, TelemetryError> {
         let id = &client.instance_id;
         self.expire(now_ms);
-        if self.instances.len() >= INSTANCES_MAX && !self.instances.contains_key(id) {
-            self.remove_oldest();
+        let pool = &self.limits.instances;
+        if !self.instances.contains_key(id) && !pool.admits(1, || client.holder()) {
+            return Err(TelemetryError::TooManyInstances);
         }
         let instance = self.instances.entry(id.clone()).or_default();
         self.expiry.remove(&(instance.expires_ms, id.clone()));
@@ -199,8 +200,9 @@ impl Receiver {
             let series = instance.series.take();
             *instance = Instance { subscription_id: current.id, series, ..Instance::default() };
         }
+        pool.track(&mut instance.slot, 1, || client.holder());
         instance.expires_ms = now_ms + EXPIRY_MS_MIN.max(3 * i64::from(current.interval_ms));
         self.expiry.insert((instance.expires_ms, id.clone()));
-        instance
+        Ok(instance)
     }
 }

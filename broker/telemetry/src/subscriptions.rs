@@ -6,6 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use bounded_regex::{Dfa, Flags};
+use limiter::{Holder, Requester};
 
 /// The client attributes that the config `match` can select on.
 const SELECTORS: [&str; 6] = [
@@ -37,6 +38,8 @@ pub fn selector_pattern(entry: &str) -> Option<&str> {
 pub struct Client {
     /// In Kafka's text form.
     pub instance_id: String,
+    /// The name that quotas use.
+    pub user: String,
     pub client_id: String,
     pub software_name: String,
     pub software_version: String,
@@ -45,6 +48,11 @@ pub struct Client {
 }
 
 impl Client {
+    pub(crate) fn holder(&self) -> Holder {
+        let (user, client_id) = (self.user.as_str().into(), self.client_id.as_str().into());
+        Requester { user, client_id }.holder_of("")
+    }
+
     /// In the order of [`SELECTORS`].
     fn attributes(&self) -> [&str; 6] {
         [

@@ -15,7 +15,11 @@ struct Node {
 impl Node {
     fn new(series_max: usize, subscriptions: &[&str]) -> Node {
         let exported = Arc::<ExportedSeries>::default();
-        let limits = Limits { payload_bytes_max: 4096, series: Pool::of_items(series_max) };
+        let limits = Limits {
+            payload_bytes_max: 4096,
+            series: Pool::of_items(series_max),
+            instances: Pool::of_items(160),
+        };
         let mut node = Node { receiver: Receiver::new(limits, exported.clone()), exported };
         node.subscribe(subscriptions);
         node
@@ -47,7 +51,12 @@ impl Node {
 }
 
 fn client(id: &str) -> Client {
-    Client { instance_id: id.into(), client_id: format!("app-{id}"), ..Client::default() }
+    Client {
+        instance_id: id.into(),
+        user: "u".into(),
+        client_id: format!("app-{id}"),
+        ..Client::default()
+    }
 }
 
 fn push(subscription_id: i32, payload: &[u8]) -> Push<'_> {
@@ -142,14 +151,16 @@ fn series_beyond_the_cap_are_dropped_until_another_client_expires() {
 }
 
 #[test]
-fn a_flood_of_instances_evicts_the_oldest() {
+fn a_flood_of_instances_evicts_none_and_leaves_room_for_other_clients_and_users() {
     let mut node = Node::new(5, &["metrics:*"]);
     node.push("first", &gauges(1), 0).unwrap();
-    for n in 0..16_384 {
-        assert!(!node.page(1).is_empty());
-        node.receiver.subscription(&client(&n.to_string()), 1).unwrap();
-    }
-    assert_eq!(node.page(1), "");
+    let mut subscribe = |client| node.receiver.subscription(&client, 1).map(drop);
+    assert_eq!((0..200).filter(|n| subscribe(client(&n.to_string())).is_ok()).count(), 159);
+    assert_eq!(subscribe(client("200")), Err(TelemetryError::TooManyInstances));
+    assert_eq!(subscribe(client("other")), Ok(()));
+    assert_eq!(subscribe(Client { user: "other".into(), ..client("200") }), Ok(()));
+    assert!(!node.page(1).is_empty());
+    assert!(node.receiver.subscription(&client("201"), 1_000_000).is_ok());
 }
 
 #[test]

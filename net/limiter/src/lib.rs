@@ -7,9 +7,11 @@
 mod holder;
 mod log_limiter;
 mod pool;
+mod senders;
 mod token_bucket;
 
 pub use holder::{Holder, Requester, name_pattern};
 pub use log_limiter::LogLimiter;
 pub use pool::{Holding, Pool, room_for};
+pub use senders::{RecentSenders, Sender};
 pub use token_bucket::TokenBucket;

@@ -20,7 +20,9 @@ const RESERVE_DIVISOR: usize = 16;
 /// A holder may have this multiple of the room that it leaves, so no holder uses up a reserve.
 const HELD_PER_FREE_MAX: usize = 4;
 /// A holder with this fraction of the limit gets nothing of a reserve.
-const LARGE_DIVISOR: usize = 4;
+pub(crate) const LARGE_DIVISOR: usize = 4;
+/// A pool keeps this fraction of its limit, whatever other pools hold.
+const GUARANTEED_DIVISOR: usize = 4;
 /// The memory of an account with its names.
 const ACCOUNT_BYTES: usize = 256;
 
@@ -29,8 +31,12 @@ pub fn room_for(held: usize, used: usize, limit: usize) -> usize {
     room_with_reserves(1, held, used, limit)
 }
 
+pub(crate) fn with_reserves(reserves: usize, limit: usize) -> usize {
+    limit.saturating_add(limit / RESERVE_DIVISOR * reserves)
+}
+
 fn room_with_reserves(reserves: usize, held: usize, used: usize, limit: usize) -> usize {
-    let free = limit.saturating_add(limit / RESERVE_DIVISOR * reserves).saturating_sub(used);
+    let free = with_reserves(reserves, limit).saturating_sub(used);
     let part =
         free.saturating_mul(HELD_PER_FREE_MAX).saturating_sub(held) / (HELD_PER_FREE_MAX + 1);
     part.min((limit / LARGE_DIVISOR).saturating_sub(held)).max(limit.saturating_sub(used))
@@ -65,6 +71,8 @@ struct Account {
 #[derive(Default)]
 struct Ledger {
     limit: usize,
+    /// The part of the limit whose memory other pools have taken.
+    ceded: AtomicUsize,
     /// What an account itself takes of the pool.
     account_cost: usize,
     used: AtomicUsize,
@@ -87,7 +95,27 @@ impl Pool {
     }
 
     pub fn limit(&self) -> usize {
-        self.0.limit
+        self.0.limit - self.ceded()
+    }
+
+    /// By how much [`Pool::share_memory`] has lowered the limit.
+    pub fn ceded(&self) -> usize {
+        self.0.ceded.load(Relaxed)
+    }
+
+    /// Sets the limit of each pool to what the others leave of `bytes_max`, up to its original limit.
+    /// Each comes with the bytes of one of its items. Reserves do not count, or their use would
+    /// lower the limits of other pools below what these hold.
+    pub fn share_memory(pools: &[(&Pool, usize)], bytes_max: usize) {
+        let guaranteed = |pool: &Pool| pool.0.limit / GUARANTEED_DIVISOR;
+        let claimed = |&(pool, item_bytes): &(&Pool, usize)| {
+            pool.used().clamp(guaranteed(pool), pool.limit()) * item_bytes
+        };
+        for (at, (pool, item_bytes)) in pools.iter().enumerate() {
+            let of_others: usize = pools[..at].iter().chain(&pools[at + 1..]).map(claimed).sum();
+            let limit = (bytes_max.saturating_sub(of_others) / item_bytes).max(guaranteed(pool));
+            pool.0.ceded.store(pool.0.limit.saturating_sub(limit), Relaxed);
+        }
     }
 
     pub fn used(&self) -> usize {

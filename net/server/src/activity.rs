@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use limiter::Requester;
+use limiter::{Requester, Sender};
 use protocol::{ApiKey, ErrorCode};
 use runtime::time::Instant;
 
@@ -36,6 +36,8 @@ pub struct RecentError {
 pub struct Activity {
     /// The sender of the last request.
     pub requester: Requester,
+    /// The requester, in the form that travels with its batches.
+    pub sender: Sender,
     /// The last distinct errors, newest first.
     pub errors: [Option<RecentError>; ERRORS_MAX],
     /// The bytes of the last fetch that was charged to a fetch quota.
@@ -55,6 +57,7 @@ impl Activity {
         let client_id = &client_id[..client_id.floor_char_boundary(CLIENT_ID_BYTES_MAX)];
         if *self.requester.user != *user || *self.requester.client_id != *client_id {
             self.requester = Requester { user: user.into(), client_id: client_id.into() };
+            self.sender = Sender::of(user, client_id);
         }
         &self.requester
     }

@@ -12,11 +12,13 @@
 //! that a client sees a rejection and not a hang.
 
 use std::{
-    cell::Cell,
+    cell::{Cell, RefCell},
     collections::BTreeMap,
     net::IpAddr,
     sync::{Arc, Mutex, MutexGuard, PoisonError},
 };
+
+use limiter::{Holding, Pool, Requester};
 
 use crate::connection_info::ConnectionId;
 
@@ -49,11 +51,11 @@ pub(crate) enum SharingError {
     Io(#[from] std::io::Error),
 }
 
-/// What is in use of each limit of a node, and that limit.
-#[derive(Clone, Copy, Debug)]
-pub struct ConnectionUsage {
-    pub connections: (usize, usize),
-    pub shared_memory_bytes: (usize, usize),
+/// The limits on the memory that a node shares with local clients. The holders are Unix users.
+#[derive(Clone, Debug)]
+pub struct SharedMemoryPools {
+    pub connections: Pool,
+    pub bytes: Pool,
 }
 
 /// Limits and counts of one node. One per node, shared by its shards.
@@ -70,10 +72,7 @@ struct State {
     per_address_max: usize,
     overrides: BTreeMap<IpAddr, usize>,
     total: usize,
-    /// The connections with shared memory, its size, and the limit of that size.
-    shared: usize,
-    shared_bytes: usize,
-    shared_bytes_max: usize,
+    shared: SharedMemoryPools,
     /// The number of connections ever admitted, which is the id of the next.
     admitted: u64,
     by_address: BTreeMap<IpAddr, usize>,
@@ -98,9 +97,10 @@ impl ConnectionLimits {
             per_address_max,
             overrides: canonical(overrides),
             total: 0,
-            shared: 0,
-            shared_bytes: 0,
-            shared_bytes_max: usize::MAX,
+            shared: SharedMemoryPools {
+                connections: Pool::of_items(Self::SHARED_MEMORY_MAX),
+                bytes: Pool::of_items(usize::MAX),
+            },
             admitted: 0,
             by_address: BTreeMap::new(),
         };
@@ -125,9 +125,9 @@ impl ConnectionLimits {
         self.lock().room = room;
     }
 
-    /// Limits the memory that is shared with clients. Further connections stay on their sockets.
+    /// Limits the memory that is shared with clients, before the first connects.
     pub fn set_shared_memory_capacity(&self, bytes: usize) {
-        self.lock().shared_bytes_max = bytes;
+        self.lock().shared.bytes = Pool::of_items(bytes);
     }
 
     /// The limits that are on by default.
@@ -154,8 +154,8 @@ impl ConnectionLimits {
         let id = ConnectionId(state.admitted);
         state.admitted += 1;
         drop(state);
-        let (shared_bytes, was_declined) = Default::default();
-        Ok(Admission { limits: Arc::clone(self), address, id, shared_bytes, was_declined })
+        let (shared, was_declined) = Default::default();
+        Ok(Admission { limits: Arc::clone(self), address, id, shared, was_declined })
     }
 
     /// How many connections the node has.
@@ -163,12 +163,14 @@ impl ConnectionLimits {
         self.lock().total
     }
 
-    pub fn usage(&self) -> ConnectionUsage {
+    /// The number of connections, and its limit.
+    pub fn usage(&self) -> (usize, usize) {
         let state = self.lock();
-        ConnectionUsage {
-            connections: (state.total, state.per_node_max.min(state.room)),
-            shared_memory_bytes: (state.shared_bytes, state.shared_bytes_max),
-        }
+        (state.total, state.per_node_max.min(state.room))
+    }
+
+    pub fn shared_memory(&self) -> SharedMemoryPools {
+        self.lock().shared.clone()
     }
 
     /// The number of connections of each address.
@@ -192,7 +194,7 @@ pub struct Admission {
     limits: Arc<ConnectionLimits>,
     address: IpAddr,
     id: ConnectionId,
-    shared_bytes: Cell<Option<usize>>,
+    shared: RefCell<Option<[Holding; 2]>>,
     was_declined: Cell<bool>,
 }
 
@@ -202,30 +204,28 @@ impl Admission {
     }
 
     /// Counts shared memory for this connection, and returns its size, which `size` chooses from
-    /// the node's free bytes.
+    /// the bytes that are left for the user `uid`.
     pub(crate) fn reserve_memory(
         &self,
+        uid: Option<u32>,
         size: impl FnOnce(usize) -> Option<usize>,
     ) -> Result<usize, SharingError> {
-        let mut state = self.limits.lock();
-        if state.shared >= ConnectionLimits::SHARED_MEMORY_MAX {
-            return Err(SharingError::Connections { limit: state.shared });
+        let user = uid.map(|uid| format!("uid {uid}")).unwrap_or_default();
+        let holder = Requester { user: user.into(), ..Requester::default() }.holder_of("");
+        let pools = &self.limits.lock().shared;
+        if pools.connections.room(holder.clone()) == 0 {
+            return Err(SharingError::Connections { limit: pools.connections.used() });
         }
-        let free_bytes = state.shared_bytes_max.saturating_sub(state.shared_bytes);
+        let free_bytes = pools.bytes.room(holder.clone());
         let bytes = size(free_bytes).filter(|bytes| *bytes <= free_bytes);
-        let bytes = bytes.ok_or(SharingError::Memory { limit: state.shared_bytes_max })?;
-        state.shared += 1;
-        state.shared_bytes += bytes;
-        self.shared_bytes.set(Some(bytes));
+        let bytes = bytes.ok_or(SharingError::Memory { limit: pools.bytes.limit() })?;
+        let held = [pools.connections.hold(1, holder.clone()), pools.bytes.hold(bytes, holder)];
+        self.shared.replace(Some(held));
         Ok(bytes)
     }
 
     pub(crate) fn release_memory(&self) {
-        if let Some(bytes) = self.shared_bytes.take() {
-            let mut state = self.limits.lock();
-            state.shared -= 1;
-            state.shared_bytes -= bytes;
-        }
+        self.shared.take();
     }
 
     /// Notes a declined offer of shared memory, and returns whether it is the connection's first.
@@ -236,7 +236,6 @@ impl Admission {
 
 impl Drop for Admission {
     fn drop(&mut self) {
-        self.release_memory();
         let mut state = self.limits.lock();
         state.total -= 1;
         if let Some(count) = state.by_address.get_mut(&self.address) {
@@ -321,5 +320,22 @@ mod tests {
             drop(limits.admit(ip(last)));
         }
         assert!(limits.lock().by_address.is_empty());
+    }
+
+    #[test]
+    fn a_user_that_fills_the_shared_memory_leaves_room_for_another() {
+        let limits = ConnectionLimits::with_defaults();
+        limits.set_shared_memory_capacity(3_200);
+        let connect = |uid| {
+            let admission = limits.admit(ip(1)).unwrap();
+            admission.reserve_memory(Some(uid), |_| Some(100)).ok().map(|_| admission)
+        };
+        let held: Vec<_> = std::iter::from_fn(|| connect(7)).collect();
+        assert_eq!(held.len(), 32);
+        assert!(connect(8).is_some());
+        let largest = limits.shared_memory().bytes.largest_holder("");
+        assert_eq!(largest.unwrap(), r#"user "uid 7" (100%)"#);
+        drop(held);
+        assert!(connect(7).is_some());
     }
 }

@@ -47,7 +47,7 @@ pub use authenticator::{Authenticator, LoginLimits};
 pub use byte_budget::MemoryPermit;
 pub use close_reason::CloseReason;
 pub use connection_info::{ConnectionId, ConnectionInfo, Entrance};
-pub use connection_limits::{ConnectionLimits, ConnectionUsage, Rejection};
+pub use connection_limits::{ConnectionLimits, Rejection, SharedMemoryPools};
 pub use counters::{Count, Counters};
 pub use frame::{FrameError, FrameSplitter};
 pub use identity::Identity;

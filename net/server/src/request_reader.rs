@@ -183,8 +183,9 @@ where
         if !self.requests.borrow().is_empty() || deadlines.unsent.get() > 0 {
             return Err(SharingError::Busy);
         }
+        let uid = self.connection.info.local_user.map(|it| it.uid);
         let bytes =
-            admission.reserve_memory(|free| TcpStream::offered_memory_bytes(offer, free))?;
+            admission.reserve_memory(uid, |free| TcpStream::offered_memory_bytes(offer, free))?;
         Ok(transport.share_memory(offer, bytes).inspect_err(|_| admission.release_memory())?)
     }
 

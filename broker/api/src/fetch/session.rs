@@ -210,7 +210,7 @@ impl FetchSessions {
         }
         let partitions = std::mem::take(&mut session.partitions);
         session.lent = partitions.all().len();
-        if session.lent > before && self.partitions() > self.partitions_max {
+        if session.lent > before && self.partitions() > self.partitions_limit() {
             self.by_id.remove(&session_id);
             return Err(SessionError::NotFound);
         }
@@ -292,14 +292,21 @@ impl FetchSessions {
         self.by_id.values_mut().for_each(|session| session.update_holdings(&self.pools, now_ms));
     }
 
+    /// The shard's limit, which falls in proportion to that of the node's pool.
+    fn partitions_limit(&self) -> usize {
+        let (limit, ceded) = (self.pools[1].limit(), self.pools[1].ceded());
+        self.partitions_max - self.partitions_max * ceded / (limit + ceded).max(1)
+    }
+
     /// Evicts idle sessions until a new one of this size fits. Returns whether it does.
     fn make_room(&mut self, holder: &Holder, partitions: usize, now_ms: u64) -> bool {
-        while self.by_id.len() >= self.slots || self.partitions() + partitions > self.partitions_max
+        while self.by_id.len() >= self.slots
+            || self.partitions() + partitions > self.partitions_limit()
         {
             if !self.evict(now_ms) {
                 let admits = |pool: &Pool, amount| pool.admits(amount, || holder.clone());
                 return self.by_id.len() < self.slots + self.pools[0].limit() / 4
-                    && self.partitions() + partitions <= self.partitions_max / 4 * 5
+                    && self.partitions() + partitions <= self.partitions_limit() / 4 * 5
                     && admits(&self.pools[0], 1)
                     && admits(&self.pools[1], partitions);
             }

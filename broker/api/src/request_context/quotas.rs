@@ -34,9 +34,9 @@ impl RequestContext {
         self.connection.activity.borrow().requester.clone()
     }
 
-    /// The requester, in the form that travels with its batches.
+    /// The connection's latest requester, in the form that travels with its batches.
     pub fn sender(&self) -> replica::Sender {
-        replica::Sender::of(self.identity.principal.quota_user(), self.header.client_id())
+        self.connection.activity.borrow().sender
     }
 
     /// Records the sender of the request in its connection.

@@ -25,6 +25,7 @@ impl RequestContext {
         let client = Client {
             // Kafka prints all of its UUIDs alike.
             instance_id: TopicId(instance_id).to_string(),
+            user: self.identity.principal.quota_user().to_owned(),
             client_id: self.header.client_id().to_owned(),
             software_name,
             software_version,

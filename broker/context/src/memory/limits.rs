@@ -23,7 +23,7 @@ pub const PARTITION_BYTES: usize = 4 * KIB;
 /// The memory of one producer's state in one partition.
 pub const PRODUCER_STATE_BYTES: usize = 256;
 /// The most memory of one series of client telemetry, with its name and labels.
-const TELEMETRY_SERIES_BYTES: usize = 2 * KIB;
+pub const TELEMETRY_SERIES_BYTES: usize = 2 * KIB;
 /// The memory of an idle connection.
 pub const CONNECTION_BYTES: usize = 2 * KIB;
 /// The same with a TLS session that holds most of a record.

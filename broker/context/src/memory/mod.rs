@@ -7,5 +7,8 @@ mod share;
 
 pub use budget::{MemoryBudget, MemoryReservation};
 pub use host::{BudgetSource, HostMemory};
-pub use limits::{CONNECTION_BYTES, PARTITION_BYTES, PRODUCER_STATE_BYTES, SHARD_BYTES_MIN};
+pub use limits::{
+    CONNECTION_BYTES, PARTITION_BYTES, PRODUCER_STATE_BYTES, SHARD_BYTES_MIN,
+    TELEMETRY_SERIES_BYTES,
+};
 pub use share::MemoryShare;

@@ -3,6 +3,7 @@
 use super::commands::millrace;
 use super::guarded::{GUEST, Wire};
 use super::rules::metadata;
+use crate::node::address::free_port;
 use crate::node::records::create;
 use crate::node::requests::{BY_NAME_MAX, batch, fetch, produce, produce_request};
 use crate::node::{Node, eventually};
@@ -49,4 +50,15 @@ fn health_names_the_largest_holder_from_80_percent_until_there_is_room_again() {
     }
     wait_for_warning(&node, r#"holder is user "ANONYMOUS" (80%), client id "app\n*" (80%)"#);
     eventually("the connections have room", || (!health(&node).contains(GUEST)).then_some(()));
+}
+
+#[test]
+fn health_names_the_address_that_fills_an_http_port() {
+    let (data, address) = (tempfile::tempdir().unwrap(), format!("127.0.0.1:{}", free_port()));
+    let listen = format!("millrace.metrics.listen={address}");
+    let node = Node::start(data.path(), 1, &[&listen, "millrace.memory.bytes=134217728"]);
+    let open: Vec<_> = (0..28).map(|_| std::net::TcpStream::connect(&address).unwrap()).collect();
+    wait_for_warning(&node, r#"holder is address "127.0.0.1" (87%)"#);
+    drop(open);
+    eventually("the port has room", || (!health(&node).contains("HTTP port")).then_some(()));
 }

@@ -6,7 +6,7 @@
 //! Kafka since 2.5.
 //!
 //! A full shard keeps a reserve for the topics that have few states, and for the users and clients
-//! that have added few (`senders.rs`).
+//! that have added few ([`RecentSenders`]).
 //!
 //! States that come from a checkpoint or from another replica carry times of another clock, which
 //! may have been wrong by any amount. None of a partition's states is therefore removed during the
@@ -19,7 +19,7 @@ use std::time::Duration;
 
 use context::pools::PoolUsage;
 use context::{Images, LogRateLimiter, ShardContext};
-use limiter::room_for;
+use limiter::{RecentSenders, Sender, room_for};
 use metadata::{FormatVersion, TopicId};
 use partition::{Eviction, ProducerBudget, ProducerCounts, ProducerStates};
 use record::BatchHeader;
@@ -28,7 +28,6 @@ use runtime::time::{Instant, wall_clock_ms};
 use crate::acks::append_error::AppendError;
 use crate::partitions::partition::Partition;
 use crate::partitions::table::Partitions;
-use crate::producers::senders::{RecentSenders, Sender};
 
 /// Shortest time between two log lines of one kind.
 const LOG_INTERVAL: Duration = Duration::from_secs(10);

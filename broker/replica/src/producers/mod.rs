@@ -2,4 +2,3 @@
 
 pub(crate) mod limiter;
 pub(crate) mod retries;
-pub(crate) mod senders;

@@ -14,10 +14,10 @@
 
 use std::collections::BTreeMap;
 use std::hash::{BuildHasher, RandomState};
-use std::sync::{Mutex, PoisonError};
+use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use limiter::TokenBucket;
+use limiter::{TokenBucket, name_pattern};
 
 use super::{Quota, QuotaKind};
 
@@ -42,6 +42,8 @@ pub struct Balance {
 
 #[derive(Debug, Default)]
 struct QuotaBucket {
+    /// The pattern of its user, or else of its client id; or its address.
+    holder: Box<str>,
     tokens: TokenBucket,
     full_at: Duration,
     /// The limit at the last charge.
@@ -96,11 +98,16 @@ struct Stripe {
 
 impl Stripe {
     fn has_room(&mut self, now: Duration) -> bool {
-        if self.buckets.len() >= STRIPE_BUCKETS_MAX && now >= self.next_sweep {
+        self.count(STRIPE_BUCKETS_MAX, now) < STRIPE_BUCKETS_MAX
+    }
+
+    /// Counts the buckets. From `swept_min` on, it first drops the full ones.
+    fn count(&mut self, swept_min: usize, now: Duration) -> usize {
+        if self.buckets.len() >= swept_min && now >= self.next_sweep {
             self.next_sweep = now + SWEEP_INTERVAL;
             self.buckets.retain(|_, bucket| bucket.full_at > now);
         }
-        self.buckets.len() < STRIPE_BUCKETS_MAX
+        self.buckets.len()
     }
 }
 
@@ -127,9 +134,7 @@ impl QuotaBuckets {
                 quota.kind, quota.user, client_id, address,
             ))
         };
-        let lock = |key: u64| {
-            self.stripes[key as usize % STRIPES].lock().unwrap_or_else(PoisonError::into_inner)
-        };
+        let lock = |key: u64| self.stripe(key as usize % STRIPES);
         let mut chosen = key(quota.client_id, quota.address);
         let mut stripe = lock(chosen);
         if !stripe.buckets.contains_key(&chosen) && !stripe.has_room(now) {
@@ -138,7 +143,29 @@ impl QuotaBuckets {
             stripe = lock(chosen);
         }
         // A new bucket starts full, because its limit is raised from zero.
-        stripe.buckets.entry(chosen).or_default().charge(quota, amount, burst, now)
+        let new = || {
+            let name = quota.user.or(quota.client_id).map(name_pattern);
+            let holder = name.or_else(|| Some(quota.address?.to_string())).unwrap_or_default();
+            QuotaBucket { holder: holder.into(), ..QuotaBucket::default() }
+        };
+        stripe.buckets.entry(chosen).or_insert_with(new).charge(quota, amount, burst, now)
+    }
+
+    /// The number of buckets, and its limit. Near the limit, only the buckets in use count.
+    pub fn usage(&self, now: Duration) -> (usize, usize) {
+        let counts = (0..STRIPES).map(|it| self.stripe(it).count(STRIPE_BUCKETS_MAX / 4 * 3, now));
+        (counts.sum(), STRIPES * STRIPE_BUCKETS_MAX)
+    }
+
+    /// Calls `visit` with the holder of each bucket.
+    pub fn visit_holders(&self, mut visit: impl FnMut(&str)) {
+        for index in 0..STRIPES {
+            self.stripe(index).buckets.values().for_each(|it| visit(&it.holder));
+        }
+    }
+
+    fn stripe(&self, index: usize) -> MutexGuard<'_, Stripe> {
+        self.stripes[index].lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -199,5 +226,16 @@ mod tests {
         assert!(held <= STRIPES * STRIPE_BUCKETS_MAX + 1 && throttled >= 99, "{held} {throttled}");
         assert!((ids..ids + 1000).all(|id| charge(id, 2 * BURST).is_zero()));
         assert!(count() < held);
+    }
+
+    #[test]
+    fn buckets_count_for_their_user_until_they_are_full_again() {
+        let (buckets, mut held) = (QuotaBuckets::default(), 0);
+        for id in 0..115_000 {
+            buckets.charge(&quota(&id.to_string()), 1000.0, BURST, Duration::ZERO);
+        }
+        buckets.visit_holders(|it| held += usize::from(it == "alice"));
+        assert_eq!((held, buckets.usage(BURST / 2).0), (115_000, 115_000));
+        assert_eq!(buckets.usage(BURST).0, 0);
     }
 }

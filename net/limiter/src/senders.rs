@@ -4,14 +4,12 @@
 //! producers that it sees, rejected ones too, in a fixed number of hash buckets. A sender that shares
 //! the bucket of a large one is treated like it.
 
+use crate::pool::{LARGE_DIVISOR, with_reserves};
+
 const BUCKETS: usize = 1 << u8::BITS;
-/// A sender with this fraction of the recent producers gets nothing of a reserve.
-const LARGE_DIVISOR: usize = 4;
-/// Each reserve is this fraction of the bound.
-const RESERVE_DIVISOR: usize = 16;
 
 /// The buckets of the user and the client that have sent a batch.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Sender {
     user: u8,
     client: u8,
@@ -31,7 +29,7 @@ impl Sender {
 }
 
 /// The counts of about the last `2 * states_max` new producers.
-pub(super) struct RecentSenders {
+pub struct RecentSenders {
     states_max: usize,
     total: usize,
     users: [usize; BUCKETS],
@@ -59,8 +57,7 @@ impl RecentSenders {
         let counts =
             [self.clients[usize::from(sender.client)], self.users[usize::from(sender.user)]];
         counts.into_iter().zip([2, 3]).any(|(count, reserves)| {
-            LARGE_DIVISOR * count < self.total
-                && states < self.states_max + self.states_max / RESERVE_DIVISOR * reserves
+            LARGE_DIVISOR * count < self.total && states < with_reserves(reserves, self.states_max)
         })
     }
 }
