@@ -13,7 +13,7 @@ use runtime::time::timeout;
 
 use crate::error::SourceError;
 use crate::reversal::reject_unfinished;
-use crate::settings::{BOOTSTRAP, CONNECTION_KEYS, COPY, Copies, PREFIX, Settings};
+use crate::settings::{BOOTSTRAP, CONNECTION_KEYS, COPY, Copies, PREFIX, REVERSED, Settings};
 use crate::source::{Pool, Source, read_access};
 use crate::sync::{NewTopics, SkipCause, discover, wanted_names};
 use crate::{LinkError, LinkShard};
@@ -87,6 +87,9 @@ pub(crate) fn parse_settings(
 ) -> Result<Settings, LinkError> {
     if stored.0.contains_key(COPY) && image.format_version() < FormatVersion::V9 {
         return Err(LinkError::FormatVersion9);
+    }
+    if stored.0.contains_key(REVERSED) && image.format_version() < FormatVersion::V12 {
+        return Err(LinkError::Invalid(format!("{REVERSED} needs millrace.format.version 12")));
     }
     let settings = Settings::parse(stored).map_err(LinkError::Invalid)?;
     if settings.copies.acls && shard.context.node.config.access.authorizer.is_none() {
@@ -238,7 +241,7 @@ pub fn delete(image: &Image, name: &str, with_topics: bool) -> Change<Result<(),
         if !topics.is_empty() && !with_topics {
             return Err(LinkError::Invalid(format!(
                 "link {name} has {} topic(s) that are not promoted; promote them first, or delete \
-                 them too with --delete-topics",
+                 them too with --allow-data-loss",
                 topics.len()
             )));
         }

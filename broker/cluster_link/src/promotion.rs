@@ -275,8 +275,8 @@ fn reject_skipped(skipped: &[Skipped]) -> Result<(), LinkError> {
     let taken = skipped.iter().find(|it| it.cause == SkipCause::NameTaken);
     match (taken, skipped.first()) {
         (Some(Skipped { name, reason, .. }), _) => Err(LinkError::Invalid(format!(
-            "{} is not mirrored, because {reason}; delete that topic to copy the source's, exclude \
-             it from the link, or promote with --force",
+            "{} is not mirrored, because {reason}; exclude it from the link, or save that \
+             topic's records with `millrace consume` and then delete it to copy the source's",
             excerpt(name)
         ))),
         (None, Some(topic)) => Err(not_drained(&topic.reason)),
@@ -289,7 +289,8 @@ fn reject_failed(image: &Image, link: &str, names: &[String]) -> Result<(), Link
         if let MirrorState::Failed(reason) = &mirror.state {
             let name = &mirror.source_name;
             return Err(LinkError::Invalid(format!(
-                "the mirror of {name} has failed ({reason}); only a forced promotion is possible"
+                "the mirror of {name} has failed ({reason}); only a forced promotion is possible, \
+                 with --allow-data-loss"
             )));
         }
     }

@@ -24,6 +24,8 @@ const REPLICAS: &str = "replication.factor";
 const INTERVAL: &str = "sync.interval.ms";
 /// Needs format version 9.
 pub(crate) const COPY: &str = "copy";
+/// Present if a reversal has created the link. Needs format version 12.
+pub(crate) const REVERSED: &str = "reversed";
 
 /// The keys that describe the connection. They change together, or a new address would be sent
 /// the old password.
@@ -100,7 +102,9 @@ impl Copies {
 impl Settings {
     /// The error names the key, and never has the value of a secret one.
     pub(crate) fn parse(LinkSettings(values): &LinkSettings) -> Result<Settings, String> {
-        let is_known = |key: &str| CONNECTION_KEYS.contains(&key) || PUBLIC_KEYS.contains(&key);
+        let is_known = |key: &str| {
+            CONNECTION_KEYS.contains(&key) || PUBLIC_KEYS.contains(&key) || key == REVERSED
+        };
         if let Some(key) = values.keys().find(|key| !is_known(key)) {
             return Err(format!("{} is not a setting of a link", context::excerpt(key)));
         }

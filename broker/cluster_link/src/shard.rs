@@ -24,7 +24,7 @@ use runtime::time::{sleep, timeout};
 use crate::mirroring::Fetchers;
 use crate::progress::ProgressCall;
 use crate::promotion::DrainCall;
-use crate::reversal::ListingCall;
+use crate::reversal::{ListingCall, OffsetsCall};
 use crate::settings::Settings;
 use crate::source::Source;
 use crate::status::NoticesCall;
@@ -110,6 +110,7 @@ impl LinkShard {
         peers.register(&shard, DrainCall::serve);
         peers.register(&shard, NoticesCall::serve);
         peers.register(&shard, ListingCall::serve);
+        peers.register(&shard, OffsetsCall::serve);
         shard
     }
 

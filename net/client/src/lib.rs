@@ -67,7 +67,7 @@ pub use http_endpoint::HttpEndpoint;
 pub use leadership::{Leadership, LeadershipOverview, MaintenanceStatus};
 pub use links::{
     LinkStatus, Links, MirrorPartition, MirrorTopic, OffsetRange, Reversal, ReversalOptions,
-    ReversalState,
+    ReversalState, SiteDifference,
 };
 pub use log_dirs::{LogDir, LogDirReplica, LogDirs};
 pub use member::Member;
@@ -80,7 +80,10 @@ pub use protocol::log_dirs::{ContentKind, DirContent};
 pub use reading::{Isolation, ReadRecord, Reader, Start};
 pub use record::Codec;
 pub use recovery::Recovery;
-pub use remote_store::{BackupMode, NodeBackups, PartitionBackup, RemoteStore, StoredSecrets};
+pub use remote_store::{
+    BackupMode, DeletedBackup, NodeBackups, PartitionBackup, RemoteStore, RestorePoint,
+    RestorePoints, StoredSecrets,
+};
 pub use scanner::{Scanned, ScannedRecord, Scanner};
 pub use security::Security;
 pub use tls::SettingError;

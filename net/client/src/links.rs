@@ -18,7 +18,7 @@ use protocol::messages::{DescribeConfigsRequest, IncrementalAlterConfigsRequest}
 use protocol::wire::STRING_BYTES_MAX;
 use protocol::{ErrorCode, StrBytes};
 
-pub use self::reversal::{OffsetRange, Reversal, ReversalOptions, ReversalState};
+pub use self::reversal::{OffsetRange, Reversal, ReversalOptions, ReversalState, SiteDifference};
 use crate::client::{Client, retry};
 use crate::error::ClientError;
 

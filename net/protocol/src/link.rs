@@ -41,6 +41,11 @@ pub const STOPPED: &str = "stopped";
 pub const LOST: &str = "lost";
 /// In a reversal: `TOPIC PARTITION FIRST LAST`, offsets that the source copied and has deleted since.
 pub const EXPIRED: &str = "expired";
+/// In a reversal: `KIND ACTION HERE SOURCE NAME`, separated by tabs, for an access rule, config,
+/// partition count or group offset that differs. A site that lacks it has an empty value.
+pub const DIFFERENCE: &str = "difference";
+/// In a reversal: the number of differences that did not fit into the response.
+pub const UNLISTED: &str = "unlisted";
 /// In a `planned` or `refused` reversal: why it would fail even with [`ALLOW_DATA_LOSS`].
 pub const OBSTACLE: &str = "obstacle";
 

@@ -48,14 +48,15 @@ pub enum Command {
     #[command(after_help = examples!(
         "millrace link promote dc1",
         "millrace link promote dc1 --topics orders",
-        "millrace link promote dc1 --force",
+        "millrace link promote dc1 --allow-data-loss",
     ))]
     Promote(Promote),
     /// Make the old site a mirror of the site that was promoted
     ///
     /// Run it on the old site, with the promoted site as --source. It lists the records that were
-    /// never copied, and discards them only with --allow-data-loss. If it is interrupted, run it
-    /// again, or cancel it with `link delete`.
+    /// never copied, and discards them only with --allow-data-loss. The source's access rules,
+    /// configs and group offsets replace those here, as far as the link copies them. If it is
+    /// interrupted, run it again, or cancel it with `link delete`.
     #[command(after_help = examples!(
         "millrace link reverse dc2 --source dc2:9092 --topics '*' --dry-run",
         "millrace link reverse dc2 --source dc2:9092 --topics '*' --allow-data-loss",
@@ -66,8 +67,8 @@ pub enum Command {
     Delete {
         name: String,
         /// Also delete the topics that are not promoted, with their records
-        #[arg(long)]
-        delete_topics: bool,
+        #[arg(long, visible_alias = "delete-topics")]
+        allow_data_loss: bool,
         #[command(flatten)]
         connect: Connect,
     },
@@ -122,8 +123,8 @@ pub struct Promote {
     #[arg(long, visible_alias = "topic", value_name = "NAMES", value_delimiter = ',')]
     topics: Vec<String>,
     /// Promote now, without the source; records that are not copied yet are left behind
-    #[arg(long)]
-    force: bool,
+    #[arg(long, visible_alias = "force")]
+    allow_data_loss: bool,
     /// How long to wait for the mirrors to catch up
     #[arg(long, value_name = "DURATION", value_parser = duration, default_value = "60s")]
     timeout: Duration,
@@ -150,10 +151,10 @@ pub fn run(command: Command) -> Result<()> {
         }
         Command::Promote(promote) => promote.run(),
         Command::Reverse(reverse) => reverse.run(),
-        Command::Delete { name, delete_topics, connect } => {
-            let topics = if delete_topics { " and its mirror topics" } else { "" };
+        Command::Delete { name, allow_data_loss, connect } => {
+            let topics = if allow_data_loss { " and its mirror topics" } else { "" };
             connect.confirm(&format!("delete link {name}{topics}"))?;
-            Links::of(&mut connect.client()?).delete(&name, delete_topics)?;
+            Links::of(&mut connect.client()?).delete(&name, allow_data_loss)?;
             done(connect.output, &format!("deleted link {name}"), &json!({"deleted": name}))
         }
     }
@@ -222,21 +223,21 @@ impl Promote {
             before.len(),
             self.name
         ))?;
-        let promote = || links.promote(&self.name, &self.topics, self.force);
+        let promote = || links.promote(&self.name, &self.topics, self.allow_data_loss);
         until_possible(self.timeout, promote, |reason| {
             format!(
                 "nothing was promoted: {reason}. Stop the source's clients and try again, or use \
-                 --force if the source is lost"
+                 --allow-data-loss if the source is lost"
             )
         })?;
-        for topic in before.iter().filter(|_| self.force) {
+        for topic in before.iter().filter(|_| self.allow_data_loss) {
             if let Some(lag @ 1..) = topic.lag() {
                 note(&format!("{} lacked {lag} offsets at its last fetch", topic.name));
             }
         }
         let names: Vec<_> = before.iter().map(|topic| &topic.name).collect();
         let sentence = format!("promoted {} topic(s) of link {}", names.len(), self.name);
-        let value = json!({"link": self.name, "promoted": names, "forced": self.force});
+        let value = json!({"link": self.name, "promoted": names, "forced": self.allow_data_loss});
         done(self.connect.output, &sentence, &value)
     }
 }

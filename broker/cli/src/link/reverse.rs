@@ -7,7 +7,7 @@ use crate::output::{json, lines, note, table};
 use crate::position::duration;
 use anyhow::{Result, bail};
 use clap::Args;
-use client::{Links, OffsetRange, Reversal, ReversalOptions, ReversalState};
+use client::{Links, OffsetRange, Reversal, ReversalOptions, ReversalState, SiteDifference};
 use serde_json::{Value, json};
 use std::time::Duration;
 
@@ -100,6 +100,8 @@ fn print(name: &str, report: &Reversal, output: Output, sentence: Option<String>
             "lost": report.lost.iter().map(range_json).collect::<Vec<_>>(),
             "expired": report.expired.iter().map(range_json).collect::<Vec<_>>(),
             "obstacle": report.obstacle,
+            "differences": report.differences.iter().map(difference_json).collect::<Vec<_>>(),
+            "unlisted_differences": report.unlisted_differences,
         }));
     }
     if !report.topics.is_empty() {
@@ -115,7 +117,25 @@ fn print(name: &str, report: &Reversal, output: Output, sentence: Option<String>
             table(&["topic", "partition", "first", "last"], ranges.iter().map(range_row))?;
         }
     }
+    if !report.differences.is_empty() {
+        lines(["", "other differences, and what happens to them here:"])?;
+        let rows = report.differences.iter().map(difference_row);
+        table(&["kind", "name", "here", "source", "action"], rows)?;
+    }
+    if report.unlisted_differences > 0 {
+        lines([format!("and {} more", report.unlisted_differences)])?;
+    }
     lines(sentence)
+}
+
+fn difference_row(it: &SiteDifference) -> Vec<String> {
+    let [here, source] = [&it.here, &it.source].map(|it| it.as_deref().unwrap_or("-"));
+    [&it.kind, &it.name, here, source, &it.action].map(str::to_owned).into()
+}
+
+fn difference_json(it: &SiteDifference) -> Value {
+    let SiteDifference { kind, name, here, source, action, .. } = it;
+    json!({"kind": kind, "name": name, "here": here, "source": source, "action": action})
 }
 
 fn range_row(it: &OffsetRange) -> Vec<String> {

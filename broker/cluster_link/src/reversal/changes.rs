@@ -81,6 +81,6 @@ impl Step<'_> {
     }
 }
 
-fn just_changed() -> LinkError {
+pub(super) fn just_changed() -> LinkError {
     not_drained("the link or one of its topics has just changed")
 }

@@ -7,12 +7,15 @@
 //! - `listing.rs`, `summary.rs`: summaries of batches, which both sites compute in the same way;
 //! - `comparison.rs`, `findings.rs`: what one partition holds that the source lacks;
 //! - `survey.rs`: runs the comparisons, and chooses what happens to each topic;
+//! - `differences.rs`, `group_offsets.rs`: what differs besides records;
 //! - `steps.rs`, `changes.rs`: the two steps, and their metadata records;
 //! - `report.rs`: the response to the operator.
 
 mod changes;
 mod comparison;
+mod differences;
 mod findings;
+mod group_offsets;
 mod last_batches;
 mod listing;
 mod promoted;
@@ -22,6 +25,7 @@ mod summary;
 mod survey;
 mod text;
 
+pub(crate) use group_offsets::OffsetsCall;
 pub(crate) use last_batches::read_last_batches;
 pub(crate) use listing::ListingCall;
 pub use listing::describe_batches;

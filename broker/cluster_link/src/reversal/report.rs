@@ -6,6 +6,7 @@ use std::ops::Range;
 use protocol::link::{DIGEST, EXPIRED, LOST, OBSTACLE, STATE, STOPPED, TOPIC};
 
 use super::comparison::Difference;
+use super::differences::Differences;
 use super::survey::Pair;
 
 /// The log names so many ranges of lost records.
@@ -34,6 +35,7 @@ pub struct Report {
     pub(super) lost: Vec<String>,
     partitions_with_losses: usize,
     expired: Vec<String>,
+    pub(super) differences: Differences,
     /// Why the reversal could not finish, if this step does not try to.
     pub(super) obstacle: Option<String>,
 }
@@ -53,6 +55,7 @@ impl Report {
             lost: ranges(pairs, |it| &it.lost),
             partitions_with_losses: differences.filter(|it| !it.lost.is_empty()).count(),
             expired: ranges(pairs, |it| &it.expired),
+            differences: Differences::default(),
             obstacle: None,
         }
     }
@@ -95,6 +98,7 @@ impl Report {
         let lists = [(TOPIC, self.topics), (LOST, self.lost), (EXPIRED, self.expired)];
         let lists =
             lists.into_iter().flat_map(|(key, all)| all.into_iter().map(move |it| (key, it)));
+        let lists = lists.chain(self.differences.into_entries());
         head.into_iter().chain(self.obstacle.map(|it| (OBSTACLE, it))).chain(lists)
     }
 }

@@ -1,8 +1,9 @@
-//! The two metadata changes of a reversal. Each request compares the topics and makes at most one.
+//! The two steps of a reversal. Each request compares the sites and takes at most one.
 //!
 //! 1. *Stop:* creates the link, and makes its topics read-only. Deleting the link undoes that.
 //! 2. *Finish:* after a comparison of the stopped logs, each topic becomes a mirror: in place if the
-//!    source continues it, and otherwise as a new topic of the same name.
+//!    source continues it, and otherwise as a new topic of the same name. The source's access
+//!    rules replace this cluster's.
 //!
 //! The state between them is metadata, so any client can repeat or continue a reversal. Records are
 //! discarded only by a request that repeats the digest of a report which listed them, so a client
@@ -15,18 +16,19 @@ use std::time::Duration;
 
 use cluster::Change;
 use futures_util::future::LocalBoxFuture;
-use metadata::{FormatVersion, Image, Link, LinkSettings, MirrorState};
+use metadata::{AccessEntry, FormatVersion, Image, Link, LinkSettings, MirrorState};
 use runtime::task::compute;
 use runtime::time::timeout;
-use security::SecurityRecord;
 
-use super::changes::Step;
+use super::changes::{Step, just_changed};
+use super::differences::Differences;
+use super::group_offsets::compare_offsets;
 use super::promoted::{PromotedTopic, read_promoted};
 use super::report::{Report, State};
 use super::survey::{Pair, Survey};
 use crate::admin::{new_link, parse_settings};
 use crate::promotion::not_drained;
-use crate::settings::Settings;
+use crate::settings::{REVERSED, Settings};
 use crate::source::{Pool, Source, SourceAccess, describe_configs, read_access};
 use crate::sync::{AccessRules, ConfigRules, NewTopics, commit, is_synced};
 use crate::{LinkError, LinkShard};
@@ -63,8 +65,8 @@ pub struct Reversal {
     pairs: Vec<Pair>,
     replacements: NewTopics,
     rules: AccessRules,
-    /// The access rules that both sites have. The link owns them once the reversal is finished.
-    shared: Vec<SecurityRecord>,
+    /// The source's access rules; `None` if the reversal leaves this cluster's alone.
+    access: Option<Arc<SourceAccess>>,
     report: Report,
 }
 
@@ -101,6 +103,11 @@ async fn prepare(
     let (id, existing) = (image.links.reversal_by(name), image.links.get(name));
     let replaced = existing.cloned();
     let existing = existing.filter(|it| !it.is_promoted);
+    // A reversal that began before an upgrade ends as it began.
+    let is_marked = existing.map_or(image.format_version() >= FormatVersion::V12, |it| {
+        it.settings.0.contains_key(REVERSED)
+    });
+    link.settings.0.extend(is_marked.then(|| (REVERSED.to_owned(), "true".to_owned())));
     if existing.is_some_and(|it| it.settings != link.settings) {
         let state = if id.is_some() { "is being reversed" } else { "already exists" };
         return Err(LinkError::Invalid(format!("link {name} {state} with other settings")));
@@ -109,7 +116,7 @@ async fn prepare(
     let promoted = read_promoted(&pool, &image.cluster_id).await?;
     link.source_cluster_id = pool.source.cluster_id().to_owned();
     let rules = AccessRules::new(shard, name, &pool.source.settings.prefix);
-    let shared = shared_access(&pool, &image, &rules).await?;
+    let access = source_access(&pool, &image).await?;
     let mut pairs = pair_up(&image, name, &pool.source.settings, promoted)?;
     let replacements = NewTopics::empty(shard);
     match (existing, id, pairs.first()) {
@@ -117,7 +124,7 @@ async fn prepare(
         (Some(_), None, None) => {
             let mut report = Report::new(&[], &[], false);
             report.state = State::Reversed;
-            return Ok(Reversal { link, replaced, id, pairs, replacements, rules, shared, report });
+            return Ok(Reversal { link, replaced, id, pairs, replacements, rules, access, report });
         }
         (Some(_), None, Some(Pair { ours, .. })) => {
             return Err(LinkError::Invalid(format!(
@@ -131,27 +138,25 @@ async fn prepare(
     let mut report =
         Report::new(&pairs, &kept_topics(&image, &pool.source.settings, &pairs), id.is_some());
     report.state = next_state(&request, &report, &pairs)?;
-    let mut reversal = Reversal { link, replaced, id, pairs, replacements, rules, shared, report };
-    reversal.describe_replacements(&image, &pool).await?;
+    let mut reversal = Reversal { link, replaced, id, pairs, replacements, rules, access, report };
+    let adopted = reversal.compare_access(&image).await;
+    reversal.compare_configs(&image, &pool).await?;
+    if is_marked {
+        compare_offsets(shard, &pool, &reversal.pairs, &mut reversal.report.differences).await?;
+    }
+    if reversal.report.state == State::Reversed {
+        reversal.adopt(shard, &adopted).await?;
+    }
     Ok(reversal)
 }
 
-/// Reads the access rules that the link is to copy, and returns those that it may adopt.
-async fn shared_access(
-    pool: &Pool,
-    image: &Image,
-    rules: &AccessRules,
-) -> Result<Vec<SecurityRecord>, LinkError> {
+async fn source_access(pool: &Pool, image: &Image) -> Result<Option<Arc<SourceAccess>>, LinkError> {
     if !pool.source.settings.copies.has_access() {
-        return Ok(Vec::new());
+        return Ok(None);
     }
-    let SourceAccess { entries, .. } = read_access(pool, &image.cluster_id).await?;
+    let access = read_access(pool, &image.cluster_id).await?;
     // A link to this same cluster would adopt the originals.
-    if *pool.source.cluster_id() == *image.cluster_id {
-        return Ok(Vec::new());
-    }
-    let (image, rules) = (image.clone(), rules.clone());
-    Ok(compute(move || rules.adoptable(&image, entries.into_values())).await)
+    Ok((*pool.source.cluster_id() != *image.cluster_id).then(|| Arc::new(access)))
 }
 
 /// The selected topics of the source with their originals here, by name. Once the producers are
@@ -240,14 +245,48 @@ fn next_state(
 }
 
 impl Reversal {
-    /// A replacement has the source's partitions and synced configs, and keeps our other configs.
-    async fn describe_replacements(&mut self, image: &Image, pool: &Pool) -> Result<(), LinkError> {
-        let replaced: Vec<&Pair> = self.pairs.iter().filter(|it| it.needs_replacement()).collect();
-        let names: Vec<&str> = replaced.iter().map(|pair| pair.theirs.name.as_str()).collect();
+    /// Reports the access rules that differ, and returns the entries that the link must adopt.
+    async fn compare_access(&mut self, image: &Image) -> Vec<AccessEntry> {
+        let Some(source) = self.access.clone() else { return Vec::new() };
+        let (image, rules) = (image.clone(), self.rules.clone());
+        let has_same_names =
+            rules.prefix.is_empty() && self.pairs.iter().all(|it| *it.ours.name == it.theirs.name);
+        let compared = compute(move || {
+            let takeover = rules.take_over(&image, &source, has_same_names);
+            (Differences::of_access(image.security(), &source, &takeover), takeover.adopted)
+        });
+        let (differences, adopted) = compared.await;
+        self.report.differences = differences;
+        adopted
+    }
+
+    /// Precedes the finish, which has no room for all entries. It changes no rule: the link does not
+    /// sync yet, and a cancellation ends its ownership.
+    async fn adopt(&self, shard: &LinkShard, entries: &[AccessEntry]) -> Result<(), LinkError> {
+        for records in self.rules.adopt(entries) {
+            let (name, id) = (self.link.name.clone(), self.id);
+            let decide = move |image: &Image| match image.links.reversal_by(&name) == id {
+                true => Change { records, response: Ok(()) },
+                false => Change { records: Vec::new(), response: Err(just_changed()) },
+            };
+            commit(&shard.metadata_writer, decide).await.map_err(not_drained)??;
+        }
+        Ok(())
+    }
+
+    /// Reports the configs that differ, and describes the replacements. A replacement has the
+    /// source's partitions and synced configs, and keeps our other configs.
+    async fn compare_configs(&mut self, image: &Image, pool: &Pool) -> Result<(), LinkError> {
+        let names: Vec<&str> = self.pairs.iter().map(|pair| pair.theirs.name.as_str()).collect();
         let configs = pool.with_any(async |it| describe_configs(it, &names).await).await?;
         let rules = ConfigRules::new(image.defaults());
-        for (Pair { ours, theirs, .. }, configs) in replaced.into_iter().zip(configs) {
+        for (pair @ Pair { ours, theirs, .. }, configs) in self.pairs.iter().zip(configs) {
+            runtime::task::yield_if_slice_used().await;
             let mut overrides = rules.overrides(&theirs.name, &configs?, &mut Vec::new());
+            self.report.differences.add_topic(pair, &overrides);
+            if !pair.needs_replacement() {
+                continue;
+            }
             let local = ours.overrides.iter().filter(|(key, _)| !is_synced(key));
             overrides.extend(local.map(|(key, value)| (key.to_owned(), value.to_owned())));
             let replicas = image.placement(ours, 0).map_or(1, |it| it.replicas.len());
@@ -259,14 +298,13 @@ impl Reversal {
                 replicas.min(image.brokers().count()),
                 overrides,
             );
-            runtime::task::yield_if_slice_used().await;
         }
         Ok(())
     }
 
     /// The records of this step, if it has any, and the report.
     pub fn decide(self, image: &Image) -> Change<Result<Report, LinkError>> {
-        let Reversal { link, replaced, id, pairs, replacements, rules, shared, mut report } = self;
+        let Reversal { link, replaced, id, pairs, replacements, rules, access, mut report } = self;
         let step = Step { image, link: &link, pairs: &pairs };
         let start = || match id {
             Some(_) => step.check_stopped(id).map(|()| Vec::new()),
@@ -288,10 +326,12 @@ impl Reversal {
             State::Stopped | State::Unconfirmed => {
                 start().and_then(|records| step.finish(replacements).map(|_| records))
             }
-            State::Reversed => step
-                .check_stopped(id)
-                .and_then(|()| step.finish(replacements))
-                .map(|records| [records, rules.adopt(image, shared)].concat()),
+            State::Reversed => step.check_stopped(id).and_then(|()| step.finish(replacements)).map(
+                |mut records| {
+                    records.extend(access.iter().flat_map(|it| rules.plan(image, it).records));
+                    records
+                },
+            ),
         };
         report.is_stopped = match report.state {
             State::Planned | State::Refused => report.is_stopped,

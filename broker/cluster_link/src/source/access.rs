@@ -115,23 +115,13 @@ impl Responses {
     fn validate(self, kinds: Copies, prefix: &str, is_loop: bool) -> SourceAccess {
         let mut access = SourceAccess { kinds, ..SourceAccess::default() };
         for resource in &self.acls {
-            let kind = match ResourceType::from_code(resource.resource_type) {
-                // A link to this same cluster must not copy its own copies.
-                Some(ResourceType::Topic)
-                    if is_loop && resource.resource_name.starts_with(prefix) =>
-                {
-                    continue;
-                }
-                Some(
-                    kind @ (ResourceType::Topic
-                    | ResourceType::Group
-                    | ResourceType::TransactionalId),
-                ) => kind,
-                Some(
-                    ResourceType::Cluster | ResourceType::DelegationToken | ResourceType::User,
-                )
-                | None => continue,
-            };
+            let kind = ResourceType::from_code(resource.resource_type);
+            let Some(kind) = kind.filter(|it| is_copied(*it)) else { continue };
+            // A link to this same cluster must not copy its own copies.
+            if kind == ResourceType::Topic && is_loop && resource.resource_name.starts_with(prefix)
+            {
+                continue;
+            }
             for rule in &resource.acls {
                 access.add(acl(kind, resource, rule, prefix).map(SecurityRecord::CreateAcl));
             }
@@ -165,10 +155,17 @@ impl SourceAccess {
     /// Whether entries of this kind were read.
     pub(crate) fn covers(&self, entry: &AccessEntry) -> bool {
         match entry {
-            AccessEntry::Acl(_) => self.kinds.acls,
+            AccessEntry::Acl(acl) => self.kinds.acls && is_copied(acl.resource_type),
             AccessEntry::Member { .. } => self.kinds.roles,
             AccessEntry::Quota { .. } => self.kinds.quotas,
         }
+    }
+}
+
+fn is_copied(kind: ResourceType) -> bool {
+    match kind {
+        ResourceType::Topic | ResourceType::Group | ResourceType::TransactionalId => true,
+        ResourceType::Cluster | ResourceType::DelegationToken | ResourceType::User => false,
     }
 }
 

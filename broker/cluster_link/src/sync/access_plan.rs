@@ -8,9 +8,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use cluster::Change;
 use context::excerpt;
 use metadata::{AccessEntry, Image, LinkRecord, MetadataRecord};
-use security::{Permission, Principal, SecurityImage, SecurityRecord};
+use security::{Permission, Principal, ResourceType, SecurityImage, SecurityRecord};
 
-use super::barred_roles::BarredRoles;
+use super::barred_roles::{BarredRoles, is_within};
 use crate::LinkShard;
 use crate::source::SourceAccess;
 
@@ -31,10 +31,21 @@ pub(crate) struct AccessRules {
 
 /// What a change leaves undone.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Remainder {
+pub(crate) enum Remainder {
     Nothing,
     ForNextChange,
     WithoutRoom,
+}
+
+/// What a reversal does with this cluster's entries.
+#[derive(Default)]
+pub(crate) struct Takeover {
+    /// The entries that the link does not own yet, and must.
+    pub adopted: Vec<AccessEntry>,
+    /// What the link then changes.
+    pub changes: Vec<SecurityRecord>,
+    /// The entries that differ and stay as they are.
+    pub kept: Vec<AccessEntry>,
 }
 
 impl AccessRules {
@@ -49,32 +60,64 @@ impl AccessRules {
         }
     }
 
-    /// Those of the source's records that are stored here alike and belong to no link, as many as
-    /// fit into one change. Members of barred roles are left out: the next sync would remove them.
-    pub(crate) fn adoptable(
+    /// Plans that the link owns every entry that it could have copied, unless another link does.
+    ///
+    /// Sites whose topics have different names are no copies of each other. The source's lack of an
+    /// entry then means a revocation only within the link's prefix.
+    pub(crate) fn take_over(
         &self,
         image: &Image,
-        source: impl IntoIterator<Item = SecurityRecord>,
-    ) -> Vec<SecurityRecord> {
-        let barred = self.barred_roles(image.security());
-        let is_barred =
-            |it: &SecurityRecord| AccessEntry::of(it).is_some_and(|it| barred.bars(&it));
-        let equal = source.into_iter().filter(|it| AccessEntry::is_repeated(image, it));
-        equal.filter(|it| !is_barred(it)).take(CHANGES_MAX).collect()
+        source: &SourceAccess,
+        has_same_names: bool,
+    ) -> Takeover {
+        let (security, links) = (image.security(), &image.links);
+        let barred = self.barred_roles(security);
+        let stored = security.to_records().into_iter().filter_map(|it| AccessEntry::of(&it));
+        let stored: Vec<_> = stored.filter(|it| source.covers(it)).collect();
+        let is_active = |link: &&str| links.get(link).is_some_and(|it| !it.is_promoted);
+        let owner = |entry: &AccessEntry| links.owner_of(entry).filter(is_active);
+        let has_prefix = |entry: &AccessEntry| {
+            let AccessEntry::Acl(acl) = entry else { return false };
+            acl.resource_type == ResourceType::Topic
+                && !self.prefix.is_empty()
+                && is_within(acl, &self.prefix)
+        };
+        let is_taken = |entry: &&AccessEntry| match owner(entry) {
+            Some(link) => link == self.link,
+            None if barred.bars(entry) => false,
+            None => has_same_names || has_prefix(entry) || source.entries.contains_key(entry),
+        };
+        let owned: BTreeSet<_> = stored.iter().filter(is_taken).collect();
+        let changes = self.differences(image, source, &owned);
+        let changed: BTreeSet<_> = changes.iter().filter_map(AccessEntry::of).collect();
+        let all: BTreeSet<_> = stored.iter().chain(source.entries.keys()).collect();
+        let differing =
+            all.into_iter().filter(|it| it.stored_in(security).as_ref() != source.entries.get(it));
+        Takeover {
+            kept: differing.filter(|it| !changed.contains(it)).cloned().collect(),
+            adopted: owned.into_iter().filter(|it| owner(it).is_none()).cloned().collect(),
+            changes,
+        }
     }
 
-    /// The records that make the link the owner of the adoptable ones among the source's records.
-    pub(crate) fn adopt(&self, image: &Image, source: Vec<SecurityRecord>) -> Vec<MetadataRecord> {
-        let own =
-            |entry| MetadataRecord::Link(LinkRecord::OwnAccess { link: self.link.clone(), entry });
-        self.adoptable(image, source).iter().filter_map(AccessEntry::of).map(own).collect()
+    /// The metadata changes that make the link the owner of `entries`.
+    pub(crate) fn adopt(
+        &self,
+        entries: &[AccessEntry],
+    ) -> impl Iterator<Item = Vec<MetadataRecord>> {
+        entries.chunks(CHANGES_MAX).map(|all| all.iter().map(|it| self.own(it.clone())).collect())
+    }
+
+    fn own(&self, entry: AccessEntry) -> MetadataRecord {
+        MetadataRecord::Link(LinkRecord::OwnAccess { link: self.link.clone(), entry })
     }
 
     /// The records that bring the link's entries in line with the source's.
-    pub(super) fn plan(&self, image: &Image, source: &SourceAccess) -> Change<Remainder> {
+    pub(crate) fn plan(&self, image: &Image, source: &SourceAccess) -> Change<Remainder> {
         let mut security = image.security().clone();
         let mut change = Change { records: Vec::new(), response: Remainder::Nothing };
-        for (count, record) in self.differences(image, source).into_iter().enumerate() {
+        let owned = image.links.owned_by(&self.link).collect();
+        for (count, record) in self.differences(image, source, &owned).into_iter().enumerate() {
             let has_room = self.has_room(&security, &record);
             if count == CHANGES_MAX || !has_room {
                 change.response =
@@ -84,9 +127,7 @@ impl AccessRules {
             security.apply(&record);
             let owned = AccessEntry::of(&record).filter(|it| it.stored_in(&security).is_some());
             change.records.push(MetadataRecord::Security(record));
-            change.records.extend(owned.map(|entry| {
-                MetadataRecord::Link(LinkRecord::OwnAccess { link: self.link.clone(), entry })
-            }));
+            change.records.extend(owned.map(|entry| self.own(entry)));
         }
         change
     }
@@ -102,7 +143,12 @@ impl AccessRules {
         ))
     }
 
-    fn differences(&self, image: &Image, source: &SourceAccess) -> Vec<SecurityRecord> {
+    fn differences(
+        &self,
+        image: &Image,
+        source: &SourceAccess,
+        owned: &BTreeSet<&AccessEntry>,
+    ) -> Vec<SecurityRecord> {
         let barred = self.barred_roles(image.security());
         // One more than fit, so that an excess is reported.
         let denials = barred.denials_of_members(source, ENTRIES_OF_A_KIND_MAX + 1).into_iter();
@@ -113,11 +159,10 @@ impl AccessRules {
         let wanted: BTreeMap<_, _> =
             copied.chain(denials.iter().map(|(entry, record)| (entry, record))).collect();
         let is_revoked = |entry: &AccessEntry| source.covers(entry) && !wanted.contains_key(entry);
-        let owned = image.links.owned_by(&self.link);
-        let removed = owned.filter(|it| is_revoked(it) || barred.bars(it));
+        let removed = owned.iter().copied().filter(|it| is_revoked(it) || barred.bars(it));
         let mut records: Vec<_> = removed.map(AccessEntry::removal).collect();
         for (entry, record) in wanted {
-            let is_own = || image.links.owner_of(entry) == Some(&*self.link);
+            let is_own = || owned.contains(entry);
             if entry.stored_in(image.security()).is_none_or(|it| it != *record && is_own()) {
                 records.push(record.clone());
             }
@@ -164,7 +209,7 @@ fn stage(record: &SecurityRecord) -> u8 {
 #[cfg(test)]
 mod tests {
     use metadata::{FormatVersion, Link, NodeId};
-    use security::{Acl, EntityName, Operation, PatternType, QuotaEntity, ResourceType};
+    use security::{Acl, EntityName, Operation, PatternType, QuotaEntity};
 
     use super::*;
     use crate::settings::Copies;
@@ -219,10 +264,13 @@ mod tests {
         records.iter().for_each(|it| image.apply(&MetadataRecord::Security(it.clone())).unwrap());
     }
 
-    fn sync(rules: &AccessRules, image: &mut Image, records: &[SecurityRecord]) -> Remainder {
+    fn source(records: &[SecurityRecord]) -> SourceAccess {
         let entries = records.iter().map(|it| (AccessEntry::of(it).unwrap(), it.clone())).collect();
-        let kinds = Copies::parse("acls,roles,quotas").unwrap();
-        let change = rules.plan(image, &SourceAccess { kinds, entries, invalid: 0 });
+        SourceAccess { kinds: Copies::parse("acls,roles,quotas").unwrap(), entries, invalid: 0 }
+    }
+
+    fn sync(rules: &AccessRules, image: &mut Image, records: &[SecurityRecord]) -> Remainder {
+        let change = rules.plan(image, &source(records));
         image.apply_all(&change.records).unwrap();
         change.response
     }
@@ -326,16 +374,35 @@ mod tests {
     }
 
     #[test]
-    fn adopted_entries_follow_the_source_and_administrators_are_not_adopted() {
-        let mut image = image();
-        set(&mut image, &[allow("both"), allow("local"), member("root"), quota("q", 1.0)]);
-        let records = rules().adopt(&image, vec![allow("both"), member("root"), quota("q", 2.0)]);
-        image.apply_all(&records).unwrap();
-        sync(&rules(), &mut image, &[]);
-        assert_eq!(
-            image.security().to_records(),
-            [allow("local"), member("root"), quota("q", 1.0)]
+    fn after_a_takeover_the_source_decides_everything_but_the_administrators() {
+        let (mut image, rules) = (image(), rules());
+        let on_cluster = rule("kafka-cluster", Permission::Allow);
+        let on_cluster = Acl { resource_type: ResourceType::Cluster, ..on_cluster };
+        let admins = [SecurityRecord::CreateAcl(on_cluster), member("root")];
+        let revoked: Vec<_> = (0..CHANGES_MAX).map(|at| allow(&at.to_string())).collect();
+        set(
+            &mut image,
+            &[&admins[..], &revoked, &[allow("both"), member("r"), quota("q", 1.0)]].concat(),
         );
+        let taken = rules.take_over(&image, &source(&[allow("both"), quota("q", 2.0)]), true);
+        assert_eq!(taken.changes.len(), revoked.len() + 2);
+        assert_eq!(taken.kept, [AccessEntry::of(&member("root")).unwrap()]);
+        for records in rules.adopt(&taken.adopted) {
+            image.apply_all(&records).unwrap();
+        }
+        while sync(&rules, &mut image, &[]) == Remainder::ForNextChange {}
+        assert_eq!(image.security().to_records(), admins);
+    }
+
+    #[test]
+    fn a_takeover_spares_the_entries_of_other_links_and_those_outside_its_prefix() {
+        let mut image = image();
+        sync(&rules(), &mut image, &[allow("far.linked")]);
+        set(&mut image, &[allow("far.t"), allow("own"), quota("own", 1.0), quota("q", 1.0)]);
+        let rules = AccessRules { link: "back".into(), prefix: "far.".into(), ..rules() };
+        let taken = rules.take_over(&image, &source(&[quota("q", 2.0)]), false);
+        let revoked = SecurityRecord::DeleteAcl(rule("far.t", Permission::Allow));
+        assert_eq!((taken.changes, taken.kept.len()), (vec![revoked, quota("q", 2.0)], 3));
     }
 
     #[test]

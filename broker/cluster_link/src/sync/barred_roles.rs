@@ -103,7 +103,7 @@ fn administers(acl: &Acl) -> bool {
 }
 
 /// Whether every topic that the ACL covers has the prefix.
-fn is_within(acl: &Acl, prefix: &str) -> bool {
+pub(super) fn is_within(acl: &Acl, prefix: &str) -> bool {
     let is_wildcard = acl.pattern_type == PatternType::Literal && acl.resource_name == "*";
     !is_wildcard && acl.resource_name.starts_with(prefix)
 }

@@ -73,7 +73,7 @@ impl ConfigRules {
 }
 
 /// The changes that give a topic the `wanted` overrides, and leave its local ones.
-pub(super) fn changes(
+pub(crate) fn changes(
     now: &TopicOverrides,
     wanted: &BTreeMap<String, String>,
 ) -> Vec<ConfigChange> {

@@ -15,8 +15,8 @@ mod syncer;
 mod topic_changes;
 
 pub(crate) use access::sync_access;
-pub(crate) use access_plan::AccessRules;
-pub(crate) use configs::{ConfigRules, is_synced};
+pub(crate) use access_plan::{AccessRules, Takeover};
+pub(crate) use configs::{ConfigRules, changes as config_changes, is_synced};
 pub(crate) use new_topics::{NewTopics, SkipCause, Skipped, discover, wanted_names};
 pub(crate) use offset_writer::{CommitCall, OffsetWriter};
 pub(crate) use syncer::{Syncer, call_syncer, syncing_node};

@@ -16,11 +16,13 @@ use group_coordinator::{
     CommittedOffset, GroupError, OffsetCommitPartition, OffsetCommitRequest, OffsetCommitTopic,
     OffsetFetchRequest, Request, Response,
 };
+use metadata::{Image, TopicId};
 use runtime::sync::Semaphore;
 use serde::{Deserialize, Serialize};
 
 use super::topic_changes::mirroring;
 use crate::LinkShard;
+use crate::settings::REVERSED;
 use crate::source::GroupOffset;
 
 /// Orders the readings of the source: the metadata index of the syncing node, and its count.
@@ -114,13 +116,17 @@ async fn write(shard: &LinkShard, group: &str, offsets: &[GroupOffset]) -> Resul
     }
     let current =
         |it: &GroupOffset| current.get(&(it.partition.topic.0, it.partition.index)).copied();
-    let mut changed: Vec<_> =
-        offsets.iter().filter(|it| replaces(it, current(it), false)).collect();
-    if changed.iter().any(|it| !replaces(it, current(it), true)) {
+    let image = shard.images.current();
+    let replaces = |it: &GroupOffset, had_members| match is_reversed(&image, it.partition.topic) {
+        true => current(it).is_none_or(|stored| differs(it, stored)),
+        false => replaces(it, current(it), had_members),
+    };
+    let mut changed: Vec<_> = offsets.iter().filter(|it| replaces(it, false)).collect();
+    if changed.iter().any(|it| !replaces(it, true)) {
         let described = call(Request::DescribeGroups(vec![group_id.clone()])).await?;
         let had_members = !matches!(&described, Response::DescribeGroups(groups)
             if groups.iter().all(|it| it.protocol_type.is_empty()));
-        changed.retain(|it| replaces(it, current(it), had_members));
+        changed.retain(|it| replaces(it, had_members));
     }
     let image = shard.images.current();
     let topics =
@@ -155,19 +161,29 @@ async fn write(shard: &LinkShard, group: &str, offsets: &[GroupOffset]) -> Resul
     errors.next().map_or(Ok(()), Err)
 }
 
+/// On the old site every group has consumed, before the failover. That is no sign that it consumes
+/// the mirror, so the source's offset always wins there.
+fn is_reversed(image: &Image, topic: TopicId) -> bool {
+    let link = image.links.mirror(topic).and_then(|it| image.links.get(&it.link));
+    link.is_some_and(|it| it.settings.0.contains_key(REVERSED))
+}
+
+fn differs(synced: &GroupOffset, stored: &CommittedOffset) -> bool {
+    let metadata = stored.metadata.as_deref().unwrap_or_default();
+    synced.offset != stored.offset || synced.metadata != metadata
+}
+
 /// Whether a synced offset replaces the stored one. A group that consumes the mirror already is
 /// never moved back: it has had members here, or its commit has a leader epoch.
 fn replaces(synced: &GroupOffset, stored: Option<&CommittedOffset>, had_members: bool) -> bool {
     let Some(stored) = stored else { return true };
     let is_consumed_here = had_members || stored.leader_epoch != NO_EPOCH;
-    let metadata = stored.metadata.as_deref().unwrap_or_default();
-    let differs = synced.offset != stored.offset || synced.metadata != metadata;
-    synced.offset > stored.offset || (differs && !is_consumed_here)
+    synced.offset > stored.offset || (differs(synced, stored) && !is_consumed_here)
 }
 
 #[cfg(test)]
 mod tests {
-    use metadata::{PartitionId, TopicId};
+    use metadata::PartitionId;
 
     use super::*;
 

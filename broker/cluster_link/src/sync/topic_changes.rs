@@ -122,8 +122,9 @@ pub(crate) async fn fail_mirrors(
             link,
             topic,
             reason,
-            "mirroring stopped because the source diverged; delete the topic to copy it again, or \
-             promote it with --force"
+            "mirroring stopped because the source diverged, so the mirror may have the only copy \
+             of some records; keep them with `millrace link promote LINK --topics TOPIC \
+             --allow-data-loss`, or save them and then delete the topic to copy it again"
         );
     }
     true

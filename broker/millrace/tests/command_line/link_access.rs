@@ -135,6 +135,56 @@ fn a_link_that_mirrors_the_schemas_under_a_prefix_refuses_to_copy_them() {
 }
 
 #[test]
+fn a_failback_takes_the_state_of_the_serving_site_and_lists_each_difference() {
+    let settings = [AUTHORIZER[0], "super.users=User:ANONYMOUS;Role:admins"];
+    let (old, new) = (Shell::start(&settings), Shell::start(&settings));
+    let flags = "--topics '*' --copy acls,roles,quotas";
+    let acl =
+        |verb, user| format!("millrace acl {verb} --allow User:{user} --operation read --topic t");
+    old.output(&format!(
+        "set -e; millrace topic create t --partitions 1; seq 9 | millrace produce t; \
+         for g in rewound gone; do millrace consume t --group $g; done; {}; {}; \
+         millrace role add traders bob; millrace role add admins ada; \
+         millrace quota set --user feed producer_byte_rate=111",
+        acl("add", "leaver"),
+        acl("add", "later"),
+    ));
+    new.output(&format!(
+        "set -e; {} {flags}; millrace link promote l; {}; {}; millrace role remove traders bob; \
+         millrace quota set --user feed producer_byte_rate=555; millrace group delete gone; \
+         millrace group seek rewound --to 4; millrace topic alter t --config retention.ms=-1",
+        create_from(&old),
+        acl("remove", "leaver"),
+        acl("add", "joiner"),
+    ));
+    let reverse = |source| format!("{} {flags}", create_from(source).replace("create", "reverse"));
+    let plan = "acl Allow User:leaver from * to Read Topic:Literal:t present - remove \
+                role User:bob in Role:traders present - remove \
+                quota user=feed producer_byte_rate 111 555 change \
+                acl Allow User:joiner from * to Read Topic:Literal:t - present add \
+                role User:ada in Role:admins present - keep \
+                config t retention.ms - -1 add \
+                offset gone t-0 9 - keep \
+                offset rewound t-0 9 4 change";
+    old.transcript(&[&format!("{} --dry-run => action {plan} dry run", reverse(&new))]);
+    assert_lists(&old, &["leaver", "bob", "111"], &["joiner"]);
+    old.transcript(&[&format!("{} => action {plan} reversed", reverse(&new))]);
+    assert_lists(&old, &["joiner", "later", "ada", "555"], &["leaver", "bob"]);
+    wait_for(&old, "millrace group describe rewound", "t 0 4 9");
+
+    new.output(&format!("set -e; {}; millrace group seek rewound --to 2", acl("remove", "later")));
+    old.transcript(&[
+        "millrace link update l --groups 'rewound,gone' => updated",
+        "millrace link promote l => promoted",
+        "millrace consume t --group rewound --format %s 2>/dev/null == 3456789",
+    ]);
+    new.output(&reverse(&old));
+    for site in [&old, &new] {
+        assert_lists(site, &["joiner", "555"], &["leaver", "later", "bob"]);
+    }
+}
+
+#[test]
 fn a_reversal_learns_nothing_about_a_topic_that_its_user_may_not_read() {
     let (old, new) = (Shell::start(&[]), Shell::start(&AUTHORIZER));
     old.output("for t in open secret; do millrace topic create $t --partitions 1; done");

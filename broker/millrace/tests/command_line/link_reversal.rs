@@ -49,11 +49,13 @@ fn the_old_site_catches_up_takes_over_and_is_followed_again() {
         "millrace topic create later --partitions 1 => created",
         &format!("{} !> no selected topic that it promoted", reverse_from(&old)),
     ]);
+    let plan = "orders continue unshared keep other differences, and what happens to them here: \
+                kind name here source action offset g orders-0 - 3 add";
     old.transcript(&[
         "millrace topic create unshared --partitions 1 => created",
-        &format!("{} --dry-run => orders continue unshared keep dry run", reverse_from(&new)),
+        &format!("{} --dry-run => {plan} dry run", reverse_from(&new)),
         "millrace link status == no links",
-        &format!("{} => orders continue unshared keep reversed link back", reverse_from(&new)),
+        &format!("{} => {plan} reversed link back", reverse_from(&new)),
         &format!("{} 2>/dev/null == link back is reversed already", reverse_from(&new)),
         "echo x | millrace produce orders !> read-only",
         &produce("unshared", "x"),
@@ -93,6 +95,7 @@ fn records_that_were_never_copied_are_reported_and_discarded_only_by_request() {
     old.transcript(&[
         &format!("{reverse} !> orders replace same continue"),
         &format!("{reverse} !> last orders 0 2 4 orders 1 0 0"),
+        &format!("{reverse} !> partitions orders 2 1 change offset stale orders-0 5 - remove"),
         &format!("{reverse} !> --allow-data-loss. Nothing was changed"),
         "millrace link status == no links",
         &produce("orders", "late"),
@@ -136,12 +139,12 @@ fn an_interrupted_reversal_survives_a_restart_and_can_be_cancelled_or_continued(
     old.transcript(&[
         "echo y | millrace produce orders !> read-only",
         "millrace link status => link back: reversing",
-        "millrace link promote back --force !> the reversal is not finished",
+        "millrace link promote back --allow-data-loss !> the reversal is not finished",
         "millrace link update back !> the reversal is not finished",
         &format!("{reverse} !> The topics stay read-only"),
         &format!("{reverse} --groups g !> link back is being reversed with other settings"),
         &format!("{} !> topic orders is read-only already", reverse.replace("back", "other")),
-        "millrace link delete back --delete-topics => deleted",
+        "millrace link delete back --allow-data-loss => deleted",
         &produce("orders", "y"),
         &format!("{ORDERS} == 0=a 1=b 2=x 3=y"),
     ]);

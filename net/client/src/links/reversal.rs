@@ -1,6 +1,8 @@
 //! The options and the report of one step of a link's reversal.
 
-use protocol::link::{DIGEST, EXPIRED, LOST, OBSTACLE, STATE, STOPPED, TOPIC};
+use protocol::link::{
+    DIFFERENCE, DIGEST, EXPIRED, LOST, OBSTACLE, STATE, STOPPED, TOPIC, UNLISTED,
+};
 use protocol::messages::incremental_alter_configs_response::AlterConfigsResourceResponse;
 
 /// How far [`super::Links::reverse`] may go.
@@ -47,6 +49,24 @@ pub struct Reversal {
     pub expired: Vec<OffsetRange>,
     /// The error with which a planned or refused reversal would fail, such as a protected topic.
     pub obstacle: Option<String>,
+    /// What differs between the sites besides records.
+    pub differences: Vec<SiteDifference>,
+    /// The number of further differences.
+    pub unlisted_differences: usize,
+}
+
+/// Something that a link copies, and that differs between the two sites.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct SiteDifference {
+    /// `acl`, `role`, `quota`, `config`, `partitions` or `offset`.
+    pub kind: String,
+    pub name: String,
+    /// The value in this cluster, which is `present` for an ACL or a member of a role.
+    pub here: Option<String>,
+    pub source: Option<String>,
+    /// What happens in this cluster: `add`, `change`, `remove` or `keep`.
+    pub action: String,
 }
 
 /// Offsets of a partition, both inclusive.
@@ -81,6 +101,21 @@ impl Reversal {
             lost: values(LOST).map(OffsetRange::parse).collect::<Option<_>>()?,
             expired: values(EXPIRED).map(OffsetRange::parse).collect::<Option<_>>()?,
             obstacle: values(OBSTACLE).next().map(str::to_owned),
+            differences: values(DIFFERENCE).map(SiteDifference::parse).collect::<Option<_>>()?,
+            unlisted_differences: values(UNLISTED).next().unwrap_or("0").parse().ok()?,
+        })
+    }
+}
+
+impl SiteDifference {
+    fn parse(text: &str) -> Option<SiteDifference> {
+        let mut fields = text.splitn(5, '\t').map(str::to_owned);
+        Some(SiteDifference {
+            kind: fields.next()?,
+            action: fields.next()?,
+            here: fields.next().filter(|it| !it.is_empty()),
+            source: fields.next().filter(|it| !it.is_empty()),
+            name: fields.next()?,
         })
     }
 }

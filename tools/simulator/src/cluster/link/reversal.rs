@@ -2,7 +2,8 @@
 //! and two operators race to reverse the link. Requests time out halfway, and one operator may cancel.
 //!
 //! Checks that both sites end with the same records, that every acknowledged record is among them
-//! unless a report listed it before it was discarded, and that the group's offset comes back.
+//! unless a report listed it before it was discarded, and that the groups' offsets come back, also
+//! one that the new site has rewound.
 //! Without compaction and transactions, a report must also list no record that was copied.
 
 use super::admin::{failed_topics, insist, own_addresses, perform};
@@ -66,7 +67,8 @@ pub(super) async fn run(cluster: Rc<Cluster>) -> Result<(), String> {
         let hop = Hop { cluster: &cluster, number, old, new, lost: RefCell::default() };
         if number == 0 {
             let addresses = own_addresses(&cluster);
-            let settings = [&settings(&addresses, old)[..], &[("topic.prefix", PREFIX)]].concat();
+            let settings =
+                [&settings(&addresses, old, GROUP)[..], &[("topic.prefix", PREFIX)]].concat();
             insist(&mut client, &link_name(0), "create", &settings).await;
         }
         hop.run(&mut expected).await?;
@@ -85,11 +87,15 @@ fn link_name(number: u64) -> String {
     format!("hop-{number}")
 }
 
-fn settings<'a>(addresses: &'a str, source: &'a str) -> [(&'static str, &'a str); 5] {
+fn settings<'a>(
+    addresses: &'a str,
+    source: &'a str,
+    groups: &'a str,
+) -> [(&'static str, &'a str); 5] {
     [
         ("bootstrap.servers", addresses),
         ("topics", source),
-        ("groups", GROUP),
+        ("groups", groups),
         ("replication.factor", "3"),
         ("sync.interval.ms", "1000"),
     ]
@@ -158,28 +164,43 @@ impl Hop<'_> {
         }
     }
 
-    /// Writes a record, and commits the offset after it.
+    /// Writes a record, and commits the offset after it. Another group returns to that record from
+    /// a later offset at the old site.
     async fn consume_at_new_site(&self) -> i64 {
         let at = (self.new.to_owned(), 0);
         let end = write(&mut Client::new(self.cluster), &at, b"hot", Some(b"v")).await + 1;
-        let mut group = Coordinated::new(self.cluster, GROUP);
-        let request = requests::commit(GROUP, -1, &StrBytes::default(), &at, end);
+        self.commit(GROUP, self.new, end).await;
+        self.commit(&self.rewound_group(), self.old, end).await;
+        self.commit(&self.rewound_group(), self.new, end - 1).await;
+        end
+    }
+
+    /// Only this hop's reversed link syncs it, so no late sync of the promoted link changes it.
+    fn rewound_group(&self) -> String {
+        format!("rewound-{}", self.number)
+    }
+
+    /// Commits with a leader epoch, as a consumer does.
+    async fn commit(&self, id: &str, site: &str, offset: i64) {
+        let (mut group, at) = (Coordinated::new(self.cluster, id), (site.to_owned(), 0));
+        let mut request = requests::commit(id, -1, &StrBytes::default(), &at, offset);
+        request.topics[0].partitions[0].committed_leader_epoch = 0;
         let code = |response: &OffsetCommitResponse| response.topics[0].partitions[0].error_code;
         while !matches!(group.send_request(&request, REQUEST_TIMEOUT, code).await, Ok(Some(_))) {
             sleep(RETRY_PAUSE).await;
         }
-        end
     }
 
     /// Acts as the command does, first without allowing a loss.
     async fn reverse(&self, mut cancels: bool) {
         let (cluster, link) = (self.cluster, link_name(self.number + 1));
         let (mut client, addresses) = (Client::new(cluster), own_addresses(cluster));
+        let groups = format!("{GROUP},{}", self.rewound_group());
         let (mut allows_loss, mut digest) = ("false", String::new());
         loop {
             self.pause(300).await;
             let options = [(ALLOW_DATA_LOSS, allows_loss), (DIGEST, &*digest)];
-            let arguments = [&settings(&addresses, self.new)[..], &options].concat();
+            let arguments = [&settings(&addresses, self.new, &groups)[..], &options].concat();
             let report = match perform(&mut client, &link, "reverse", &arguments).await {
                 Ok(report) => report,
                 Err(error) => {
@@ -233,12 +254,18 @@ impl Hop<'_> {
                 return Err(format!("the reversal of {} reported the copied {it:?}", self.old));
             }
         }
-        let (mut group, at) = (Coordinated::new(self.cluster, GROUP), [(self.old.to_owned(), 0)]);
+        self.wait_for_offset(GROUP, offset).await;
+        self.wait_for_offset(&self.rewound_group(), offset - 1).await;
+        Ok(())
+    }
+
+    async fn wait_for_offset(&self, id: &str, offset: i64) {
+        let (mut group, at) = (Coordinated::new(self.cluster, id), [(self.old.to_owned(), 0)]);
         loop {
             match group.committed(&at).await {
-                Ok(Some(offsets)) if offsets == [offset] => return Ok(()),
+                Ok(Some(offsets)) if offsets == [offset] => return,
                 other => {
-                    let missing = format!("the group is at {other:?} in {at:?}, not at {offset}");
+                    let missing = format!("group {id} is at {other:?} in {at:?}, not at {offset}");
                     *self.cluster.last_missing.borrow_mut() = missing;
                 }
             }
