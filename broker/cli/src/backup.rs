@@ -1,4 +1,4 @@
-//! `millrace backup now|status`.
+//! `millrace backup now|status|list|purge`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
@@ -8,6 +8,7 @@ use clap::Subcommand;
 use client::{BackupMode, Client, ClientError, ErrorCode, Partitions, RemoteStore, TopicOffsets};
 use serde_json::json;
 
+use crate::backup_points;
 use crate::backup_secrets;
 use crate::backup_survey::BackupSurvey;
 use crate::command::{Connect, Output};
@@ -16,6 +17,8 @@ use crate::output::{self, number_or_dash};
 use crate::position;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
+const PURGE_TIMEOUT: Duration = Duration::from_secs(120);
+const INCOMPLETE: &str = "the backup is not complete";
 const REPORT_INTERVAL: Duration = Duration::from_secs(10);
 
 #[derive(Debug, Subcommand)]
@@ -41,12 +44,31 @@ pub enum Command {
         #[command(flatten)]
         connect: Connect,
     },
+    /// List the restore points, and the deleted topics that can still be restored
+    #[command(after_help = examples!("millrace backup list", "millrace backup list -o json"))]
+    List {
+        #[command(flatten)]
+        connect: Connect,
+    },
+    /// Delete the uploads of a deleted topic now, so that it can no longer be restored
+    #[command(after_help = examples!("millrace backup purge orders"))]
+    Purge {
+        /// The deleted topic; a topic that exists under this name is not affected
+        topic: String,
+        #[command(flatten)]
+        connect: Connect,
+    },
 }
 
 pub fn run(command: Command) -> Result<()> {
     match command {
         Command::Now { topics, timeout, connect } => now(&connect, &topics, timeout),
         Command::Status { timeout, connect } => status(&connect, timeout),
+        Command::List { connect } => {
+            let found = backup_points::fetch(&mut connect.client()?)?;
+            backup_points::print(found, connect.output == Output::Json)
+        }
+        Command::Purge { topic, connect } => purge(&connect, &topic),
     }
 }
 
@@ -90,10 +112,13 @@ fn print(
         (name.to_owned(), mode.map_or("unknown", BackupMode::name), lag.offsets, lag.age_ms)
     });
     let (secrets, sentence) = backup_secrets::describe(client, &survey.keys)?;
+    let (point, remark) = backup_points::describe(client);
     if format == Output::Json {
         let topic = |(name, mode, lacking, age_ms)| json!({"name": name, "mode": mode, "lacking_offsets": lacking, "age_ms": age_ms});
         let topics = Vec::from_iter(rows.map(topic));
-        let report = json!({"topics": topics, "unchecked": unchecked, "secrets": secrets});
+        let report = json!({
+            "topics": topics, "unchecked": unchecked, "secrets": secrets, "restore_point": point,
+        });
         return output::json(&report);
     }
     let rows = rows.map(|(name, mode, lacking, age_ms)| {
@@ -108,7 +133,7 @@ fn print(
             unchecked.len()
         )
     });
-    output::lines(warning.into_iter().chain([sentence]))
+    output::lines(warning.into_iter().chain([remark, sentence]))
 }
 
 fn status(connect: &Connect, timeout: Duration) -> Result<()> {
@@ -153,19 +178,30 @@ fn now(connect: &Connect, selected: &[String], timeout: Duration) -> Result<()> 
         bail!("no topic is tiered or backed up; set {key} on a topic or on the cluster");
     }
     // `_schemas` is backed up once the cluster has a directory in the store, which this waits for.
-    until(deadline, || write_catalogs(&mut client))?;
+    until(deadline, INCOMPLETE, || write_catalogs(&mut client))?;
     let survey = survey_nodes(&mut client, None)?;
     let is_selected = |topic: &&String| selected.is_empty() || selected.contains(topic);
     let (skipped, topics): (Vec<_>, Vec<_>) = (survey.topics.keys().filter(is_selected))
         .partition(|topic| survey.mode(topic) == Some(BackupMode::None));
+    let upload_all = |client: &mut Client| {
+        let mut ends = TopicOffsets::new();
+        until(deadline, INCOMPLETE, || upload(client, &topics, check, &mut ends))
+    };
+    // A partition without a leader prevents the restore point, and must not prevent other uploads.
+    upload_all(&mut client)?;
+    let mut point = None;
+    until(deadline, INCOMPLETE, || {
+        on_steward(&mut client, |store, node| {
+            store.make_restore_point(node, selected.is_empty())?;
+            point = store.restore_points(node)?.points.into_iter().rfind(|it| it.is_requested);
+            Ok(())
+        })
+    })?;
     // A transaction's markers follow the response to its commit. The first round waits until they
     // are written, and the second uploads them.
-    for _ in 0..2 {
-        let mut ends = TopicOffsets::new();
-        until(deadline, || upload(&mut client, &topics, check, &mut ends))?;
-    }
-    until(deadline, || write_catalogs(&mut client))?;
-    let time = position::show(began_ms);
+    (0..2).try_for_each(|_| upload_all(&mut client))?;
+    until(deadline, INCOMPLETE, || write_catalogs(&mut client))?;
+    let time = position::show(point.map_or(began_ms, |it| it.time_ms));
     let mut sentence = format!("backed up {} topic(s) as of {time}", topics.len());
     if !skipped.is_empty() {
         sentence += &format!("; {} have no backup, see `millrace backup status`", skipped.len());
@@ -177,9 +213,23 @@ fn now(connect: &Connect, selected: &[String], timeout: Duration) -> Result<()> 
     output::done(connect.output, &format!("{sentence}; {remark}"), &report)
 }
 
+fn purge(connect: &Connect, topic: &str) -> Result<()> {
+    let mut client = connect.client()?;
+    if !backup_points::fetch(&mut client)?.deleted.iter().any(|it| it.topic == topic) {
+        bail!("the store has no deleted topic {topic}; see `millrace backup list`");
+    }
+    connect.confirm(&format!("purge the backup of the deleted topic {topic}"))?;
+    until(Instant::now() + PURGE_TIMEOUT, "the purge is not complete", || {
+        on_steward(&mut client, |store, node| store.purge(node, topic))
+    })?;
+    let sentence = format!("purged the backup of the deleted topic {topic}");
+    output::done(connect.output, &sentence, &json!({"action": "purged", "topic": topic}))
+}
+
 /// Repeats a step until nothing is pending. The step returns what is.
 fn until(
     deadline: Instant,
+    failure: &'static str,
     mut step: impl FnMut() -> Result<Option<String>, ClientError>,
 ) -> Result<()> {
     let mut report_at = Instant::now() + REPORT_INTERVAL;
@@ -188,10 +238,10 @@ fn until(
             Ok(None) => return Ok(()),
             Ok(Some(pending)) => pending,
             Err(error) if error.is_transient() => error.to_string(),
-            Err(error) => return Err(error).context("the backup is not complete"),
+            Err(error) => return Err(error).context(failure),
         };
         if Instant::now() >= deadline {
-            bail!("the backup is not complete: {pending}; see `millrace cluster health`");
+            bail!("{failure}: {pending}; see `millrace cluster health`");
         }
         if Instant::now() >= report_at {
             output::note(&format!("waiting: {pending}"));
@@ -244,20 +294,32 @@ fn upload(
 }
 
 fn write_catalogs(client: &mut Client) -> Result<Option<String>, ClientError> {
-    let nodes = client.live_nodes()?;
-    let (mut store, mut has_steward) = (RemoteStore::of(client), false);
-    for node in nodes {
-        match store.write_catalogs(node.id, false) {
-            // The node is on probation, or in a conflict that health reports.
-            Err(error) if error.code() == Some(ErrorCode::PolicyViolation) => {
-                return Ok(Some(error.to_string()));
-            }
+    for node in client.live_nodes()? {
+        match RemoteStore::of(client).write_catalogs(node.id, false) {
+            Err(error) if is_not_admitted(&error) => return Ok(Some(error.to_string())),
             written => written?,
         }
-        match store.write_catalogs(node.id, true) {
+    }
+    on_steward(client, |store, node| store.write_catalogs(node, true))
+}
+
+/// Whether the node is on probation, or in a conflict that health reports.
+fn is_not_admitted(error: &ClientError) -> bool {
+    error.code() == Some(ErrorCode::PolicyViolation)
+}
+
+/// Sends every node a request that only the steward of the store accepts. Returns what is pending.
+fn on_steward(
+    client: &mut Client,
+    mut request: impl FnMut(&mut RemoteStore<'_>, i32) -> Result<(), ClientError>,
+) -> Result<Option<String>, ClientError> {
+    let mut has_steward = false;
+    for node in client.live_nodes()? {
+        match request(&mut RemoteStore::of(client), node.id) {
             Err(error) if error.code() == Some(ErrorCode::NotController) => {}
-            written => has_steward = written.map(|()| true)?,
+            Err(error) if is_not_admitted(&error) => return Ok(Some(error.to_string())),
+            done => has_steward = done.map(|()| true)?,
         }
     }
-    Ok((!has_steward).then(|| "no node has written the catalog of topics".to_owned()))
+    Ok((!has_steward).then(|| "the metadata or a partition has no leader".to_owned()))
 }

@@ -8,7 +8,7 @@ use config::SECRETS_KEY;
 use crate::position;
 
 /// Nodes that are asked to read the store; each may wait for it.
-const ASKED_MAX: usize = 3;
+pub(crate) const ASKED_MAX: usize = 3;
 
 /// The state for JSON, and a sentence. `keys` has the fingerprint of each node's key.
 pub(crate) fn describe(

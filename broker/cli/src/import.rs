@@ -63,12 +63,7 @@ pub struct LoadArgs {
 }
 
 impl LoadArgs {
-    /// The id of the cluster that is to be loaded.
-    pub fn cluster_id(&self) -> Result<Option<String>> {
-        Ok(self.client()?.cluster_id()?)
-    }
-
-    /// A connection to that cluster.
+    /// A connection to the cluster that is to be loaded.
     pub fn client(&self) -> Result<Client> {
         let target = self.connect.target()?;
         Ok(Client::connect_with(&target.bootstrap, &target.security)?)

@@ -15,4 +15,5 @@ pub enum KeyFormat {
     V7,
     V9,
     V11,
+    V12,
 }

@@ -69,6 +69,8 @@ pub struct RemoteConfig {
     pub is_enabled: bool,
     pub task_interval: Duration,
     pub catalog_interval: Duration,
+    /// How long the uploads of a deleted topic stay.
+    pub deleted_retention_ms: i64,
     pub request_timeout: Duration,
     pub fetch_wait_max: Duration,
     pub list_offsets_timeout: Duration,
@@ -88,6 +90,9 @@ impl RemoteConfig {
             is_enabled: values.boolean(SYSTEM_KEY),
             task_interval: millis("remote.log.manager.task.interval.ms"),
             catalog_interval: millis("millrace.remote.catalog.interval.ms"),
+            deleted_retention_ms: values
+                .integer("millrace.backup.deleted.retention.ms")
+                .unwrap_or_default(),
             request_timeout: millis("millrace.remote.request.timeout.ms"),
             fetch_wait_max: millis("remote.fetch.max.wait.ms"),
             list_offsets_timeout: millis("remote.list.offsets.request.timeout.ms"),

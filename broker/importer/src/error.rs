@@ -38,14 +38,14 @@ pub enum ImportError {
     )]
     Corrupt { path: PathBuf, position: u64, problem: String },
     #[error(
-        "the cluster already has {}; nothing was changed. Delete such topics, or leave them out \
-         with --exclude-topic",
+        "the cluster already has {}; nothing was changed. Leave such topics out with \
+         --exclude-topic; a restore can also load them under other names with --suffix",
         listed(topics)
     )]
     Conflict { topics: Vec<String> },
     #[error(
         "{partition} ends at offset {target_end} in the cluster but at {source_end} in the source; \
-         delete the topic and run the command again"
+         leave the topic out with --exclude-topic, or restore it under another name with --suffix"
     )]
     TargetAhead { partition: String, target_end: i64, source_end: i64 },
     #[error("{partition} has a batch of {bytes} bytes; the limit is {bytes_max}")]

@@ -60,6 +60,7 @@ impl From<KeyFormat> for FormatVersion {
             KeyFormat::V7 => FormatVersion::V7,
             KeyFormat::V9 => FormatVersion::V9,
             KeyFormat::V11 => FormatVersion::V11,
+            KeyFormat::V12 => FormatVersion::V12,
         }
     }
 }

@@ -9,10 +9,13 @@ use protocol::messages::incremental_alter_configs_request::{
 };
 use protocol::messages::{DescribeConfigsRequest, IncrementalAlterConfigsRequest};
 use protocol::store::{
-    BACKUP, CATALOG, CHECKED_WITHIN, CLEAN, CONFIRM, CREDENTIAL, FORCE, KEY_FINGERPRINT, OBJECT,
-    OBJECTS_MAX, OPERATION, PARTITION, RESOURCE_TYPE, SECRETS, STEWARD, TOPIC, USERS,
+    BACKUP, CATALOG, CHECKED_WITHIN, CLEAN, CONFIRM, CREDENTIAL, DELETED, FORCE, KEY_FINGERPRINT,
+    OBJECT, OBJECTS_MAX, OPERATION, PARTITION, POINT, PURGE, RESOURCE_TYPE, SECRETS, STEWARD,
+    TOPIC, USERS, WHOLE,
 };
-pub use protocol::store::{BackupMode, PartitionBackup, StoredSecrets};
+pub use protocol::store::{
+    BackupMode, DeletedBackup, PartitionBackup, RestorePoint, StoredSecrets,
+};
 
 use crate::client::{Client, retry};
 use crate::connection::Connection;
@@ -29,6 +32,16 @@ pub struct NodeBackups {
     pub partitions: Vec<PartitionBackup>,
     /// Identifies the key with which it encrypts secrets; without one, it uploads none.
     pub key_fingerprint: Option<String>,
+}
+
+/// What the store offers to a restore.
+#[derive(Clone, Debug, Default)]
+#[non_exhaustive]
+pub struct RestorePoints {
+    /// Oldest first. A cluster before format version 12 has none.
+    pub points: Vec<RestorePoint>,
+    /// The deleted topics that can still be restored.
+    pub deleted: Vec<DeletedBackup>,
 }
 
 /// The calls that manage a cluster's directory in its object store.
@@ -114,6 +127,32 @@ impl<'a> RemoteStore<'a> {
         perform(self.0.node(node)?, CATALOG, as_steward.then_some((STEWARD, "true")).into_iter())
     }
 
+    /// Like [`RemoteStore::write_catalogs`] as the steward, and also makes a restore point. If it
+    /// `is_whole`, it fails unless the leaders of all uploaded partitions respond.
+    pub fn make_restore_point(&mut self, node: i32, is_whole: bool) -> Result<(), ClientError> {
+        let arguments = [(STEWARD, "true"), (POINT, if is_whole { WHOLE } else { "partial" })];
+        perform(self.0.node(node)?, CATALOG, arguments.into_iter())
+    }
+
+    /// Has a node read the restore points from the store.
+    pub fn restore_points(&mut self, node: i32) -> Result<RestorePoints, ClientError> {
+        let mut found = RestorePoints::default();
+        for (key, value) in self.describe(node, POINT, None, "restore points")? {
+            match key.as_str() {
+                POINT => found.points.extend(RestorePoint::parse(&value)),
+                DELETED => found.deleted.extend(DeletedBackup::parse(&value)),
+                _ => {}
+            }
+        }
+        Ok(found)
+    }
+
+    /// Deletes the uploads of the deleted topics of this name. Every node but one rejects it with
+    /// `NotController`.
+    pub fn purge(&mut self, node: i32, topic: &str) -> Result<(), ClientError> {
+        perform(self.0.node(node)?, PURGE, [(DELETED, topic)].into_iter())
+    }
+
     /// Creates users from their stored credentials, in the form of `ScramCredential::to_text`. A user
     /// that exists is left as it is, so all its credentials belong in one call.
     pub fn restore_users(&mut self, credentials: &[String]) -> Result<(), ClientError> {
@@ -167,6 +206,7 @@ fn perform<'a>(
     let what = || match operation {
         BACKUP => "request uploads".to_owned(),
         CATALOG => "write the catalogs".to_owned(),
+        PURGE => "purge a deleted topic".to_owned(),
         USERS => "restore users".to_owned(),
         _ => format!("{operation} the object store"),
     };

@@ -4,14 +4,15 @@
 //! arguments. DescribeConfigs lists the unknown objects that the receiving node has found. Such a
 //! request has exactly one resource. With the name [`BACKUP`], it describes the backups of the
 //! partitions that the node leads instead; its keys may then have the prefixes [`CHECKED_WITHIN`] and
-//! [`TOPIC`]. With the name [`SECRETS`], it describes the store's encrypted secrets.
+//! [`TOPIC`]. With the name [`SECRETS`], it describes the store's encrypted secrets, and with [`POINT`]
+//! its restore points and deleted topics.
 
 use std::fmt;
 
 /// The config resource type, far from Kafka's own.
 pub const RESOURCE_TYPE: i8 = 79;
 
-/// [`CONFIRM`], [`CLEAN`], [`BACKUP`], [`CATALOG`] or [`USERS`].
+/// [`CONFIRM`], [`CLEAN`], [`BACKUP`], [`CATALOG`], [`PURGE`] or [`USERS`].
 pub const OPERATION: &str = "operation";
 /// Accepts the store as the cluster's own, although it lacks objects.
 pub const CONFIRM: &str = "confirm";
@@ -21,6 +22,8 @@ pub const CLEAN: &str = "clean";
 pub const BACKUP: &str = "backup";
 /// Writes the catalogs that the receiving node is responsible for.
 pub const CATALOG: &str = "catalog";
+/// Deletes the uploads of the deleted topics that [`DELETED`] names. Only one node accepts it.
+pub const PURGE: &str = "purge";
 /// Creates the users of the given credentials, except those that exist.
 pub const USERS: &str = "users";
 
@@ -32,6 +35,13 @@ pub const OBJECT: &str = "object";
 pub const PARTITION: &str = "partition";
 /// If `true`, the catalogs are those of the topics and settings, which only one node writes.
 pub const STEWARD: &str = "steward";
+/// A resource's name, and the key of each of its [`RestorePoint`]s. As an argument beside [`STEWARD`],
+/// it requests a restore point.
+pub const POINT: &str = "point";
+/// The value of that argument if the point must have every uploaded partition.
+pub const WHOLE: &str = "whole";
+/// An argument with a topic's name, or a [`DeletedBackup`] in a description, where it may repeat.
+pub const DELETED: &str = "deleted";
 /// A stored SCRAM credential as in RFC 5803, a blank and the user's name; it may repeat.
 pub const CREDENTIAL: &str = "credential";
 /// In a description: the fingerprint of the key with which the node encrypts secrets, if it has one.
@@ -112,6 +122,60 @@ impl fmt::Display for PartitionBackup {
     }
 }
 
+/// A manifest of the cluster's topics and group offsets in the store.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct RestorePoint {
+    /// Its time in milliseconds since the epoch.
+    pub time_ms: i64,
+    /// `millrace backup now` has made it.
+    pub is_requested: bool,
+    /// The records up to it are uploaded.
+    pub is_complete: bool,
+}
+
+impl RestorePoint {
+    /// The inverse of `to_string`. Further fields are ignored.
+    pub fn parse(text: &str) -> Option<RestorePoint> {
+        let mut fields = text.split(' ');
+        let time_ms = fields.next()?.parse().ok()?;
+        let mut flag = || fields.next()?.parse::<bool>().ok();
+        Some(RestorePoint { time_ms, is_requested: flag()?, is_complete: flag()? })
+    }
+}
+
+impl fmt::Display for RestorePoint {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{} {} {}", self.time_ms, self.is_requested, self.is_complete)
+    }
+}
+
+/// A deleted topic whose uploads are still in the store.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct DeletedBackup {
+    /// The topic's name.
+    pub topic: String,
+    /// When it was deleted, in milliseconds since the epoch.
+    pub deleted_ms: i64,
+    /// When its uploads will be deleted, if that is known.
+    pub expiry_ms: Option<i64>,
+}
+
+impl DeletedBackup {
+    /// The inverse of `to_string`. Further fields are ignored.
+    pub fn parse(text: &str) -> Option<DeletedBackup> {
+        let mut fields = text.split(' ');
+        let (topic, deleted_ms) = (fields.next()?.to_owned(), fields.next()?.parse().ok()?);
+        let expiry_ms = Some(fields.next()?.parse::<i64>().ok()?).filter(|ms| *ms >= 0);
+        Some(DeletedBackup { topic, deleted_ms, expiry_ms })
+    }
+}
+
+impl fmt::Display for DeletedBackup {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{} {} {}", self.topic, self.deleted_ms, self.expiry_ms.unwrap_or(-1))
+    }
+}
+
 /// What the store has of the cluster's credentials and secret configs, according to one node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
@@ -154,6 +218,16 @@ impl fmt::Display for StoredSecrets {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn restore_points_and_deleted_topics_keep_their_text() {
+        let point = RestorePoint { time_ms: 5, is_requested: true, is_complete: false };
+        assert_eq!(point.to_string(), "5 true false");
+        assert_eq!(RestorePoint::parse("5 true false later"), Some(point));
+        let deleted = DeletedBackup { topic: "t".to_owned(), deleted_ms: 1, expiry_ms: Some(2) };
+        assert_eq!(deleted.to_string(), "t 1 2");
+        assert_eq!(DeletedBackup::parse("t 1 2 later"), Some(deleted));
+    }
 
     #[test]
     fn the_stored_secrets_keep_their_text() {

@@ -1,22 +1,24 @@
 //! The objects of one cluster.
 //!
-//! The catalogs give the topics, offsets and groups. The segments come from a listing, because the
-//! catalogs may be older than the last uploads.
+//! The newest manifest gives the topics, offsets and groups; before format version 12, the catalogs do.
+//! The segments come from a listing, because either may be older than the last uploads.
 
+use std::borrow::Cow;
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::sync::{Arc, Mutex, PoisonError};
 
 use remote_log::{
-    Aborted, CatalogGroup, CatalogTopic, ClusterCatalog, CorruptObject, GenerationName,
-    GroupCatalog, Layout, ObjectStore, OffsetCatalog, SegmentName, StoreError, TopicCatalog,
-    TopicId, decode_object, encode_object,
+    Aborted, CatalogTopic, ClusterCatalog, CorruptObject, GenerationName, GroupCatalog, Layout,
+    Manifest, ObjectStore, OffsetCatalog, SegmentName, StoreError, TopicCatalog, TopicId,
+    decode_object, encode_object,
 };
 use runtime::Mutant;
 
 use crate::backup::Backup;
 use crate::chain::Chain;
+use crate::manifests::Manifests;
 use crate::objects::{ArchiveError, decode, get_all, list};
 use crate::partition_reader::PartitionReader;
 use crate::pieces::{Pieces, index_of};
@@ -41,6 +43,8 @@ pub struct Archive {
     had_settings: bool,
     /// The cluster's topics and configs.
     pub catalog: TopicCatalog,
+    /// Its restore points.
+    pub manifests: Manifests,
 }
 
 /// What the bucket has of one partition.
@@ -106,8 +110,13 @@ impl Archive {
     /// Opens one of [`Archive::clusters`].
     pub fn open(store: Arc<dyn ObjectStore>, directory: &str) -> Result<Archive, ArchiveError> {
         let key = Layout(directory).topic_catalog();
-        let (catalog, had_settings) =
-            decode(&key, store.get(&key, None), |bytes| TopicCatalog::decode(&bytes))?;
+        let manifests = Manifests::open(store.clone(), directory)?;
+        let (catalog, had_settings) = match manifests.names.last().zip(manifests.newest.as_ref()) {
+            Some((name, it)) => {
+                (TopicCatalog { written_ms: name.time_ms, ..it.catalog.clone() }, true)
+            }
+            None => decode(&key, store.get(&key, None), |bytes| TopicCatalog::decode(&bytes))?,
+        };
         Ok(Archive {
             store,
             directory: directory.to_owned(),
@@ -116,6 +125,7 @@ impl Archive {
             unknown_topics: BTreeSet::new(),
             had_settings,
             catalog,
+            manifests,
         })
     }
 
@@ -234,27 +244,31 @@ impl Archive {
         }
     }
 
-    /// The groups with their committed offsets.
-    pub fn groups(&self) -> Result<Vec<CatalogGroup>, ArchiveError> {
+    /// The newest manifest, or else one with only the groups of the catalogs.
+    pub(crate) fn newest_groups(&self) -> Result<Cow<'_, Manifest>, ArchiveError> {
+        if let Some(newest) = &self.manifests.newest {
+            return Ok(Cow::Borrowed(newest));
+        }
         let dir = Layout(&self.directory).group_catalogs();
         let catalogs = self.read_all(&dir, decode_object::<GroupCatalog>)?;
-        Ok(catalogs.into_iter().flat_map(|catalog| catalog.groups).collect())
+        let groups = (0..).zip(catalogs.into_iter().map(|catalog| catalog.groups)).collect();
+        Ok(Cow::Owned(Manifest { groups, ..Manifest::default() }))
     }
 
-    /// The last reported range of each partition that has ever held records, and the time of the
-    /// latest report.
+    /// The last reported range of each partition, and the time of the latest report.
     pub fn offsets(&self) -> Result<(ReportedOffsets, i64), ArchiveError> {
-        let dir = Layout(&self.directory).offset_catalogs();
-        let (mut ranges, mut written_ms) = (ReportedOffsets::new(), 0);
-        for (catalog, upload_ends) in self.read_all(&dir, OffsetCatalog::decode)? {
-            written_ms = catalog.written_ms.max(written_ms);
-            for (nth, it) in catalog.partitions.iter().enumerate() {
-                let (range, upload_end) = ranges.entry((it.topic, it.index)).or_default();
-                *upload_end = upload_ends.get(nth).copied().unwrap_or(0).max(*upload_end);
-                *range = it.start_offset.max(range.start)..it.end_offset.max(range.end);
-            }
+        if let Some(error) = self.manifests.loss.clone() {
+            self.skip("the newest manifest of topics and group offsets".to_owned(), error)?;
         }
-        Ok((ranges, written_ms))
+        let dir = Layout(&self.directory).offset_catalogs();
+        let manifest = match &self.manifests.newest {
+            Some(newest) => newest,
+            None => &Manifest::from_catalogs(self.read_all(&dir, OffsetCatalog::decode)?),
+        };
+        let ranges = manifest.all_partitions().map(|(topic, index, it)| {
+            ((topic, index), (it.start_offset..it.end_offset, it.uploaded_end))
+        });
+        Ok((ranges.collect(), manifest.catalog.written_ms.max(self.catalog.written_ms)))
     }
 
     /// The partitions of a topic, given the result of [`Archive::offsets`].
@@ -300,7 +314,10 @@ impl Archive {
                 best.as_ref().map(|(_, it)| (it.name, it.note.compacted_end)).unzip();
             let (uploads, dir) = best.map_or((tiered, dir), |(uploads, it)| (uploads, it.dir));
             let Uploads { start_offset, chain, undecided, bytes, first_timestamp_ms } = uploads;
-            let log_start = if self.reads_unknown { start_offset } else { reported.start };
+            // A partition that was recreated keeps its old backup until it gets records.
+            let is_empty = report.is_some() && reported.end == 0;
+            let log_start =
+                if self.reads_unknown || is_empty { start_offset } else { reported.start };
             let missing = [log_start..start_offset, chain.end_offset..reported.end];
             let partition = ArchivedPartition {
                 name: format!("{}-{index}", topic.name),

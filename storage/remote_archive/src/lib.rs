@@ -5,6 +5,8 @@
 //! | file | job |
 //! |---|---|
 //! | `archive.rs` | the catalogs, and the permission to skip what is lost |
+//! | `manifests.rs` | finds the newest manifest, and reads earlier ones |
+//! | `groups.rs` | chooses group offsets that are no newer than the restored records |
 //! | `backup.rs` | chooses the generation of a backup |
 //! | `uploads.rs` | examines a partition's uploads, and rebuilds indexes |
 //! | `chain.rs` | chooses the uploads to read, and finds the lost offsets |
@@ -16,6 +18,8 @@
 mod archive;
 mod backup;
 mod chain;
+mod groups;
+mod manifests;
 mod objects;
 mod partition_reader;
 mod pieces;
@@ -26,6 +30,8 @@ mod transactions;
 mod uploads;
 
 pub use archive::{Archive, ArchivedPartition};
+pub use groups::{RestoredGroups, RestoredOffset, RestoredTopics};
+pub use manifests::Manifests;
 pub use objects::ArchiveError;
 pub use partition_reader::PartitionReader;
 pub use point_in_time::PointInTime;

@@ -11,7 +11,7 @@ use remote_log::{CorruptObject, ObjectStore, Response, StoreError};
 const READS_MAX: usize = 16;
 
 /// Why a bucket cannot be read.
-#[derive(Debug, thiserror::Error)]
+#[derive(Clone, Debug, thiserror::Error)]
 pub enum ArchiveError {
     /// A request failed.
     #[error("cannot read {key} in the object store: {source}")]

@@ -72,6 +72,15 @@ impl PointInTime {
         Ok(true)
     }
 
+    pub(crate) fn includes(&self, time_ms: i64) -> bool {
+        time_ms <= self.until_ms
+    }
+
+    /// Whether a transaction that had committed by that time is aborted.
+    pub(crate) fn tears_by(&self, time_ms: i64) -> bool {
+        self.torn.values().any(|first_ms| *first_ms <= time_ms)
+    }
+
     /// The number of producers with a transaction that committed in time and is aborted.
     pub fn torn_producers(&self) -> usize {
         self.torn.len()

@@ -8,7 +8,7 @@ use bytes::Bytes;
 use record::{BatchBuilder, BatchHeader, EndTxnMarker, ProducerFields};
 use remote_log::*;
 
-use crate::{Archive, ArchiveError};
+use crate::{Archive, ArchiveError, RestoredGroups};
 
 const TOPIC: TopicId = [1; 16];
 
@@ -284,4 +284,67 @@ fn an_unfinished_rewrite_is_not_restored_if_the_topic_was_compacted_in_between()
     let note = BackupNote { compacted_end: 9, ..BackupNote::default() };
     bucket.add_noted_generation(2, "..|...", note);
     assert_eq!(bucket.restored(), batches(".....")[2..]);
+}
+
+impl Bucket {
+    /// Adds a manifest at which the offsets `unstable` ended the log, and a group was at `offset`.
+    fn add_manifest(&mut self, unstable: Range<i64>, offset: i64) -> String {
+        let partition = ManifestPartition {
+            stable_offset: unstable.start,
+            end_offset: unstable.end,
+            is_uploaded: true,
+            is_confirmed: true,
+            ..ManifestPartition::default()
+        };
+        let offsets =
+            vec![CatalogOffset { topic: TOPIC, index: 0, offset, metadata: String::new() }];
+        let manifest = Manifest {
+            catalog: decode_object(&self.0[&Layout("c").topic_catalog()]).unwrap(),
+            partitions: [(TOPIC, [(0, partition)].into())].into(),
+            groups: [(0, vec![CatalogGroup { id: "g".to_owned(), offsets }])].into(),
+            ..Manifest::default()
+        };
+        let name =
+            ManifestName { sequence: self.0.len() as u64, time_ms: 0, id: 0, is_requested: false };
+        self.0.insert(name.key(Layout("c")), encode_object(&manifest));
+        self.0.insert(Layout("c").newest_manifest(), encode_object(&name));
+        name.key(Layout("c"))
+    }
+
+    fn safe_offset(&self) -> i64 {
+        let archive = Archive::open(Arc::new(self.clone()), "c").unwrap();
+        let partitions = archive.partitions(&archive.catalog.topics[0], &BTreeMap::new()).unwrap();
+        let groups = RestoredGroups::choose(&archive, &[(TOPIC, &partitions[..])].into(), None);
+        groups.unwrap().offsets["g"][0].safe.offset
+    }
+}
+
+#[test]
+fn offsets_come_from_the_newest_manifest_whose_records_and_markers_are_restored() {
+    for (log, expected) in
+        [(".", 0), ("..", 1), ("..a", 1), ("..abB", 1), ("..abA", 2), ("..abAB", 3)]
+    {
+        let mut bucket = Bucket::of(log);
+        for (unstable, offset) in [(2..2, 1), (2..3, 2), (6..6, 3)] {
+            bucket.add_manifest(unstable, offset);
+        }
+        assert_eq!(bucket.safe_offset(), expected, "{log}");
+        bucket.add_manifest(9..9, 1);
+        assert_eq!(bucket.safe_offset(), expected.min(1), "the group was moved back");
+    }
+}
+
+#[test]
+fn a_missing_or_corrupt_newest_manifest_is_a_loss_and_the_one_before_it_stands_in() {
+    let mut corrupt = Bucket::of("...");
+    corrupt.add_manifest(1..1, 1);
+    let key = corrupt.add_manifest(3..3, 3);
+    corrupt.0.insert(key.clone(), "x".into());
+    let mut missing = corrupt.clone();
+    missing.0.remove(&key);
+    for bucket in [corrupt, missing] {
+        assert_eq!(bucket.safe_offset(), 1);
+        let error = Archive::open(Arc::new(bucket), "c").unwrap().offsets().unwrap_err();
+        assert!(error.is_data_loss() && error.to_string().contains(&key), "{error}");
+    }
 }

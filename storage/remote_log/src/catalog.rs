@@ -1,6 +1,7 @@
 //! What a cluster keeps in the bucket besides records, so that it can be restored from there.
 //!
-//! Each object is replaced as a whole when its content changes.
+//! Each object is replaced as a whole when its content changes. From format version 12 on, a
+//! [`Manifest`](crate::Manifest) takes the place of the catalogs of offsets and of groups.
 
 use serde::{Deserialize, Serialize};
 
@@ -11,7 +12,7 @@ use crate::layout::TopicId;
 pub type Settings = Vec<(String, String)>;
 
 /// The topics and configs of a cluster.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TopicCatalog {
     /// The cluster's id.
     pub cluster_id: String,
@@ -94,8 +95,7 @@ impl OffsetCatalog {
     }
 }
 
-/// The range of a partition. Both offsets only grow, so the largest that any catalog has is the
-/// newest.
+/// The range of a partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PartitionOffsets {
     /// The topic.

@@ -170,3 +170,33 @@ fn the_catalog_of_topics_announces_the_settings_from_version_9_on() {
     assert_eq!(TopicCatalog::decode(&new), Ok((catalog.clone(), true)));
     assert_eq!(decode_object(&new), Ok(catalog), "earlier releases ignore it");
 }
+
+#[test]
+fn a_manifest_has_the_name_and_bytes_of_version_12() {
+    let name = ManifestName { sequence: 1, time_ms: 2, id: 3, is_requested: true };
+    let key = "00000000000000000001-2-0000000000000003-requested/manifest";
+    assert_eq!(name.key(Layout("c")), format!("c/manifests/{key}"));
+    assert_eq!(ManifestListing::parse(&[(key.to_owned(), 0)]).names(), [name]);
+    assert_eq!(Layout("c").newest_manifest(), "c/catalog/newest");
+    assert_eq!(body(&name), [1, 4, 3, 1]);
+
+    let (name, configs) = ("t".to_owned(), Vec::new());
+    let topic = CatalogTopic { id: TOPIC, name, partitions: 1, replication_factor: 3, configs };
+    let partition = ManifestPartition {
+        start_offset: 1,
+        stable_offset: 2,
+        end_offset: 3,
+        uploaded_end: 4,
+        is_uploaded: true,
+        is_confirmed: false,
+    };
+    let manifest = Manifest {
+        catalog: TopicCatalog::default(),
+        deleted: [(TOPIC, DeletedTopic { topic, deleted_ms: 4 })].into(),
+        partitions: [(TOPIC, [(0, partition)].into())].into(),
+        groups: [(3, vec![CatalogGroup { id: "g".to_owned(), offsets: Vec::new() }])].into(),
+    };
+    let golden = b"\0\0\0\0\0\x01TTTTTTTTTTTTTTTTTTTTTTTTTTTTTTTT\x01t\x02\x06\0\x08\
+                   \x01TTTTTTTTTTTTTTTT\x01\0\x02\x04\x06\x08\x01\0\x01\x06\x01\x01g\0";
+    assert_eq!(body(&manifest), golden);
+}

@@ -89,6 +89,17 @@ impl Layout<'_> {
         format!("{}/catalog/offsets", self.0)
     }
 
+    /// The directory with one directory per [`Manifest`](crate::Manifest).
+    pub fn manifests(self) -> String {
+        format!("{}/manifests", self.0)
+    }
+
+    /// The key of the newest [`ManifestName`](crate::ManifestName). It is written after that
+    /// manifest, so it shows the manifest's loss.
+    pub fn newest_manifest(self) -> String {
+        format!("{}/catalog/newest", self.0)
+    }
+
     /// The directory with one directory per topic.
     pub fn topics(self) -> String {
         format!("{}/segments", self.0)

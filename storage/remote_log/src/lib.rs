@@ -11,6 +11,8 @@ mod envelope;
 mod golden_tests;
 mod index;
 mod layout;
+mod manifest;
+mod manifest_name;
 mod outcomes;
 mod rebuild;
 mod segment;
@@ -25,6 +27,8 @@ pub use catalog::{
 pub use envelope::{CorruptObject, decode_object, encode_object};
 pub use index::{Aborted, Block, SegmentIndex};
 pub use layout::{Layout, TopicId};
+pub use manifest::{DeletedTopic, Manifest, ManifestPartition};
+pub use manifest_name::{ManifestListing, ManifestName};
 pub use outcomes::Outcomes;
 pub use rebuild::{IndexRebuild, Part, part_numbers};
 pub use segment::{RemoteSegment, SegmentName};

@@ -15,15 +15,17 @@ use protocol::messages::incremental_alter_configs_request::AlterConfigsResource;
 use protocol::messages::incremental_alter_configs_response::AlterConfigsResourceResponse;
 use protocol::messages::{DescribeConfigsResponse, IncrementalAlterConfigsResponse};
 use protocol::store::{
-    BACKUP, BackupMode, CATALOG, CHECKED_WITHIN, CLEAN, CONFIRM, CREDENTIAL, FORCE,
-    KEY_FINGERPRINT, OBJECT, OBJECTS_MAX, OPERATION, PARTITION, PartitionBackup, RESOURCE_TYPE,
-    SECRETS, STEWARD, StoredSecrets, TOPIC, USERS,
+    BACKUP, BackupMode, CATALOG, CHECKED_WITHIN, CLEAN, CONFIRM, CREDENTIAL, DELETED,
+    DeletedBackup, FORCE, KEY_FINGERPRINT, OBJECT, OBJECTS_MAX, OPERATION, PARTITION, POINT, PURGE,
+    PartitionBackup, RESOURCE_TYPE, RestorePoint, SECRETS, STEWARD, StoredSecrets, TOPIC, USERS,
+    WHOLE,
 };
 use security::Operation;
 use tiering::{
-    AuditRequest, BackupStatus, CatalogWriter, CustodyError, Destination, SecretsState,
-    backup_statuses, confirm_store, remove_unknown_objects, request_uploads, stored_secrets,
-    unknown_objects, write_catalogs,
+    AuditRequest, BackupStatus, CatalogWriter, CustodyError, Destination, ManifestDemand,
+    SecretsState, StoredPoints, backup_statuses, confirm_store, purge_deleted_topic,
+    remove_unknown_objects, request_uploads, restore_points, stored_secrets, unknown_objects,
+    write_catalogs,
 };
 
 use super::access::outcome::{ApiError, Outcome, fields, invalid, wire};
@@ -53,7 +55,7 @@ impl From<CustodyError> for ApiError {
 }
 
 /// Lists the unknown objects that this node has found, the backups of the partitions it leads, or the
-/// state of the store's secrets.
+/// store's restore points or the state of its secrets.
 pub async fn describe(
     ctx: &RequestContext,
     requested: &DescribeConfigsResource,
@@ -80,6 +82,7 @@ async fn entries(
 ) -> Outcome<Vec<(&'static str, String)>> {
     match requested.resource_name.as_str() {
         BACKUP => Ok(backups(catalog, audit_request(requested)?).await),
+        POINT => Ok(points(restore_points(catalog).await?)),
         SECRETS => {
             let stored = stored_secrets(catalog).await.map(|state| match state {
                 SecretsState::Absent => StoredSecrets::Absent,
@@ -94,6 +97,18 @@ async fn entries(
             Ok(dirs.map(|dir| (OBJECT, dir)).collect())
         }
     }
+}
+
+fn points(stored: StoredPoints) -> Vec<(&'static str, String)> {
+    let points = stored.names.iter().rev().take(OBJECTS_MAX).rev().map(|name| {
+        let (time_ms, is_complete) = (name.time_ms, Some(*name) <= stored.complete);
+        (POINT, RestorePoint { time_ms, is_requested: name.is_requested, is_complete }.to_string())
+    });
+    let deleted = stored.deleted.into_iter().map(|(topic, deleted_ms)| {
+        let expiry_ms = deleted_ms.checked_add(stored.retention_ms);
+        (DELETED, DeletedBackup { topic, deleted_ms, expiry_ms }.to_string())
+    });
+    points.chain(deleted).collect()
 }
 
 fn audit_request(requested: &DescribeConfigsResource) -> Outcome<Option<AuditRequest>> {
@@ -168,11 +183,21 @@ async fn perform(
             Ok(request_uploads(&catalog, ends).await?)
         }
         Some(CATALOG) => {
-            Ok(write_catalogs(&catalog, values(STEWARD).any(|it| it == "true")).await?)
+            let demand = match values(POINT).next() {
+                None => ManifestDemand::Checked,
+                Some(WHOLE) => ManifestDemand::Whole,
+                Some(_) => ManifestDemand::Requested,
+            };
+            let as_steward = values(STEWARD).any(|it| it == "true");
+            Ok(write_catalogs(&catalog, as_steward.then_some(demand)).await?)
+        }
+        Some(PURGE) => {
+            let topic = values(DELETED).next().ok_or_else(|| invalid("A purge needs a topic."))?;
+            Ok(purge_deleted_topic(&catalog, topic.to_owned()).await?)
         }
         Some(USERS) => scram::restore(ctx, values(CREDENTIAL).map(str::to_owned).collect()).await,
         _ => Err(invalid(
-            "The operation on the object store is confirm, clean, backup, catalog or users.",
+            "The operation on the object store is confirm, clean, backup, catalog, purge or users.",
         )),
     }
 }

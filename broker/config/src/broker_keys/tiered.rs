@@ -3,7 +3,7 @@
 
 use super::reasons::TIERED;
 use crate::key::{Key, boolean, double, int, long, password, string};
-use crate::key_format::KeyFormat::{V1, V9};
+use crate::key_format::KeyFormat::{V1, V9, V12};
 use crate::validator::Validator::{AtLeast, Between, BetweenDouble, NonEmpty};
 
 #[rustfmt::skip]
@@ -92,6 +92,8 @@ pub(super) const KEYS: &[Key] = &[
         .applied("How often changed topics, configs, end offsets and group offsets are written to the object store for millrace restore; at most remote.log.manager.task.interval.ms."),
     long("millrace.backup.interval.ms", V9).default("-1").valid(AtLeast(-1)).high().dynamic()
         .applied("The millrace.backup.interval.ms of topics that do not set their own."),
+    long("millrace.backup.deleted.retention.ms", V12).default("86400000").valid(AtLeast(0)).dynamic()
+        .applied("How long the uploads of a deleted topic, tiered or backed up, stay in the object store for millrace restore."),
     password("millrace.backup.secrets.key", V1)
         .applied("64 hexadecimal digits, the same on all nodes. If set, SCRAM credentials and secret configs are encrypted with it and written to the object store for millrace restore."),
 ];

@@ -4,6 +4,7 @@ mod backup;
 mod bad_items;
 mod lifecycle;
 mod lost_objects;
+mod manifests;
 mod ownership;
 mod point_in_time;
 mod restore;

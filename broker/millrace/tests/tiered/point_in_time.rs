@@ -26,7 +26,7 @@ fn committed(node: &Node, topic: &str) -> Vec<i64> {
 }
 
 #[test]
-fn a_restore_ends_at_a_time_with_whole_transactions_and_clamped_groups() {
+fn a_restore_ends_at_a_time_with_whole_transactions_and_rewound_groups() {
     let site = Site::new();
     let (node, _log) = site.start("lost");
     create(&node, "t", 1, &RARELY);
@@ -40,6 +40,8 @@ fn a_restore_ends_at_a_time_with_whole_transactions_and_clamped_groups() {
         offsets
     };
     assert_eq!(transact("whole"), [0, 0]);
+    succeeds(&node, &["group", "seek", "g", "--topic", "u", "--to", "2"]);
+    succeeds(&node, &["backup", "now"]);
     let mut late = BatchBuilder::new();
     late.push(until_ms + 1, None, Some(b"v"), &[]).unwrap();
     assert_eq!(produce(&mut node.connect(), "u", [0], late.finish().unwrap()), [0]);
@@ -53,7 +55,7 @@ fn a_restore_ends_at_a_time_with_whole_transactions_and_clamped_groups() {
     let (new, output) = restored(&site, "new", &["--until", &until]);
     assert!(output.contains("the last transactions of 1 producer(s)"), "{output}");
     assert_eq!([committed(&new, "t"), committed(&new, "u")], [vec![0, 1, 6, 7], vec![0, 1]]);
-    assert_eq!(new.client().describe_group("g").unwrap().offsets[0].committed, Some(3));
+    assert_eq!(new.client().describe_group("g").unwrap().offsets[0].committed, Some(2));
     assert!(
         succeeds(&new, &["restore", &site.url(), "--until", &until]).contains("already imported")
     );

@@ -143,12 +143,24 @@ pub(super) fn lose_and_restore(dir: &Path, store: &[String]) {
     let new = Node::start(&dir.join("new"), 1, &settings);
     let file = dir.join("store.properties");
     fs::write(&file, format!("node.id=1\n{}", store.join("\n"))).unwrap();
-    let restore = || millrace(&new, &["restore", "--server-config", file.to_str().unwrap()]);
-    let (is_ok, output) = restore();
+    let words = [
+        "restore",
+        "--server-config",
+        file.to_str().unwrap(),
+        "--latest-offsets",
+        "--allow-data-loss",
+    ];
+    let restore = || millrace(&new, &words[..3]);
+    let (is_ok, plan) = millrace(&new, &[&words[..3], &["--dry-run"]].concat());
+    assert!(is_ok && plan.contains("reads 9 offset(s) again"), "{plan}");
+    let (is_ok, output) = millrace(&new, &words);
     assert!(is_ok, "{output}");
-    for line in
-        ["t-0: offsets 33 to 34 were not uploaded", "plain is not tiered", "group ahead had"]
-    {
+    for line in [
+        "t-0: offsets 33 to 34 were not uploaded",
+        "plain is not tiered",
+        "group ahead had",
+        "group behind may skip",
+    ] {
         assert!(output.contains(line), "{output}");
     }
     let mut client = new.client();

@@ -193,10 +193,14 @@ fn a_start_without_the_key_keeps_the_secrets_and_they_are_restored_only_with_con
     let ((new, _log), url, file) = (site.start("new"), lost.url(), site.path("key"));
     fs::write(&file, KEY).unwrap();
     let restore = ["restore", &url, "--secrets-key-file", file.to_str().unwrap()];
-    for flag in ["--verify", "--allow-data-loss"] {
-        let (is_ok, output) = millrace(&new, &[&restore[..], &[flag]].concat());
+    for flags in [&["--verify"][..], &[]] {
+        let (is_ok, output) = millrace(&new, &[&restore[..], flags].concat());
         assert!(!is_ok && output.contains("pass --allow-stale-secrets"), "{output}");
     }
+    let (other, _log) = site.start("other");
+    let output = succeeds(&other, &[&restore[..], &["--allow-data-loss"]].concat());
+    assert!(output.contains("are skipped"), "{output}");
+    assert!(other.client().access().scram_users().unwrap().is_empty());
     succeeds(&new, &["restore", &url, "--verify", "--skip-secrets"]);
     let output = succeeds(&new, &[&restore[..], &["--allow-stale-secrets"]].concat());
     assert!(output.contains("are stale"), "{output}");

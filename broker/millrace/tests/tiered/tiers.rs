@@ -18,8 +18,9 @@ pub const EARLIEST: i64 = -2;
 pub const EARLIEST_LOCAL: i64 = -4;
 pub const LATEST_TIERED: i64 = -5;
 
-/// Node settings under which records reach the store within a second.
-pub const PROMPT: [&str; 6] = [
+/// Node settings under which records reach the store within a second, and leave it with their topic.
+pub const PROMPT: [&str; 7] = [
+    "millrace.backup.deleted.retention.ms=0",
     "millrace.checkpoint.interval.ms=100",
     "remote.log.manager.task.interval.ms=50",
     "log.segment.delete.delay.ms=0",

@@ -7,9 +7,11 @@ use std::time::Duration;
 use context::Sharded;
 use futures_util::future::join_all;
 use metadata::METADATA_SHARD;
+use remote_log::{ManifestName, StoreError};
 use runtime::time::timeout;
 
 use super::error::CustodyError;
+use super::manifest_writer::ManifestDemand;
 use super::settings::SecretsState;
 use super::writer::CatalogWriter;
 
@@ -29,17 +31,74 @@ pub async fn confirm_store(shard: &Rc<CatalogWriter>, force: bool) -> Result<(),
 }
 
 /// Writes the catalogs of this node's partitions and groups now or, `as_steward`, those of the topics
-/// and settings.
+/// and settings, and a manifest.
 ///
 /// # Errors
 /// [`CustodyError`]; a retry is safe.
 pub async fn write_catalogs(
     shard: &Rc<CatalogWriter>,
-    as_steward: bool,
+    as_steward: Option<ManifestDemand>,
 ) -> Result<(), CustodyError> {
     let write = move |there: Rc<CatalogWriter>| async move { there.write_now(as_steward).await };
-    let shards = shard.shards().filter(|to| !as_steward || *to == METADATA_SHARD);
+    let shards = shard.shards().filter(|to| as_steward.is_none() || *to == METADATA_SHARD);
     join_all(shards.map(|to| shard.on(to, write))).await.into_iter().collect()
+}
+
+/// What the manifests in the store offer to a restore.
+#[derive(Debug, Default)]
+pub struct StoredPoints {
+    /// Oldest first.
+    pub names: Vec<ManifestName>,
+    /// The newest one whose records are all uploaded.
+    pub complete: Option<ManifestName>,
+    /// The name of each deleted topic that has uploads, and the time of its deletion.
+    pub deleted: Vec<(String, i64)>,
+    /// How long those uploads stay.
+    pub retention_ms: i64,
+}
+
+/// Reads the restore points from the store.
+///
+/// # Errors
+/// [`CustodyError`]; a retry is safe.
+pub async fn restore_points(shard: &Rc<CatalogWriter>) -> Result<StoredPoints, CustodyError> {
+    let read = |there: Rc<CatalogWriter>| async move {
+        if there.writer.latest().remote_directory.is_none() {
+            return Ok(StoredPoints::default());
+        }
+        let (bucket, topics) = (there.bucket().ok_or(CustodyError::Unused)?, &there.topics);
+        let newest = timeout(READ_TIMEOUT, topics.manifests.newest(&bucket)).await;
+        let newest = newest.map_err(|_| StoreError::Failed("a read timed out".to_owned()))??;
+        let deleted = topics.restorable(&bucket).await?.into_values();
+        Ok(StoredPoints {
+            names: newest.listing.names().to_vec(),
+            complete: newest.complete(&bucket).await?,
+            deleted: deleted.map(|it| (it.topic.name, it.deleted_ms)).collect(),
+            retention_ms: topics.retention_ms(),
+        })
+    };
+    shard.on(METADATA_SHARD, read).await
+}
+
+/// Deletes the uploads of the deleted topics of this name, if this node is the steward.
+///
+/// # Errors
+/// [`CustodyError`]; a retry is safe.
+pub async fn purge_deleted_topic(
+    shard: &Rc<CatalogWriter>,
+    name: String,
+) -> Result<(), CustodyError> {
+    let purge = move |there: Rc<CatalogWriter>| async move {
+        if !(there.steward.is_here() && there.steward.catch_up().await) {
+            return Err(CustodyError::NotSteward);
+        }
+        let bucket = there.bucket().ok_or(CustodyError::Unused)?;
+        there.topics.purge(&bucket, &name).await?;
+        // The store may still be full. The next round then drops the topic from the manifest.
+        let _ = there.write_manifest(&bucket, ManifestDemand::Available).await;
+        Ok(())
+    };
+    shard.on(METADATA_SHARD, purge).await
 }
 
 /// What the store has of the cluster's secrets; `None` if this node cannot read it now.

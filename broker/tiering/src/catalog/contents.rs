@@ -5,32 +5,36 @@ use std::sync::Arc;
 
 use config::{TopicConfig, TopicOverrides};
 use groups::GroupShard;
-use metadata::{ConfigResource, Image, RaftGroupId};
+use metadata::{ConfigResource, Image, RaftGroupId, Topic};
 use remote_log::{
-    CatalogGroup, CatalogOffset, CatalogTopic, GroupCatalog, OffsetCatalog, PartitionOffsets,
+    CatalogGroup, CatalogOffset, CatalogTopic, ManifestPartition, OffsetCatalog, PartitionOffsets,
     Settings, TopicCatalog,
 };
-use replica::Partitions;
+use replica::{Partition, Partitions};
 use runtime::task::yield_if_needed;
 
-use crate::backup::Policy;
+use crate::backup::{Destination, Policy};
 use crate::schedule::{Mark, Schedule};
 
 fn settings(values: &BTreeMap<String, String>) -> Settings {
     values.clone().into_iter().collect()
 }
 
+pub(crate) fn topic(image: &Image, topic: &Topic) -> CatalogTopic {
+    let replicas = topic.partitions.first().map_or(1, |it| image.voters(it.group).len());
+    CatalogTopic {
+        id: topic.id.0,
+        name: topic.name.to_string(),
+        partitions: topic.partitions.len() as i32,
+        replication_factor: replicas as i16,
+        configs: settings(topic.overrides.as_map()),
+    }
+}
+
 pub(crate) async fn topics(image: &Image) -> TopicCatalog {
     let mut topics = Vec::new();
     for topic in image.topics().filter(|topic| !topic.internal) {
-        let replicas = topic.partitions.first().map_or(1, |it| image.voters(it.group).len());
-        topics.push(CatalogTopic {
-            id: topic.id.0,
-            name: topic.name.to_string(),
-            partitions: topic.partitions.len() as i32,
-            replication_factor: replicas as i16,
-            configs: settings(topic.overrides.as_map()),
-        });
+        topics.push(self::topic(image, topic));
         yield_if_needed().await;
     }
     let defaults = TopicConfig::resolve(&TopicOverrides::default(), image.defaults());
@@ -48,6 +52,29 @@ pub(crate) async fn topics(image: &Image) -> TopicCatalog {
     }
 }
 
+/// The offsets of a partition that this shard leads.
+pub(crate) fn partition(
+    image: &Image,
+    partition: &Partition,
+    schedule: &Schedule,
+) -> ManifestPartition {
+    let state = partition.state();
+    let (policy, mark) = (Policy::of(&state, image), Mark::of(partition, image));
+    let backed_up = || {
+        let end = schedule
+            .backup(partition.id, mark.leader_epoch, |it| it.uploaded_end(&state, policy, mark));
+        end?.filter(|end| *end > state.earliest_offset())
+    };
+    ManifestPartition {
+        start_offset: state.earliest_offset(),
+        stable_offset: state.last_stable_offset(),
+        end_offset: state.high_watermark(),
+        uploaded_end: state.cold_end().or_else(backed_up).unwrap_or(0),
+        is_uploaded: policy.destination != Destination::None,
+        is_confirmed: false,
+    }
+}
+
 /// One catalog for each Raft group that this shard leads, with the ends of its partitions' uploads.
 pub(crate) async fn offsets(
     image: &Image,
@@ -62,13 +89,7 @@ pub(crate) async fn offsets(
         if state.leads() && !state.is_untouched() && !is_internal {
             let empty = || (OffsetCatalog { partitions: Vec::new(), written_ms: 0 }, Vec::new());
             let (catalog, uploaded_ends) = catalogs.entry(state.group()).or_insert_with(empty);
-            let backed_up = || {
-                let (policy, mark) = (Policy::of(&state, image), Mark::of(&partition, image));
-                schedule
-                    .backup(id, mark.leader_epoch, |it| it.uploaded_end(&state, policy, mark))?
-            };
-            let backed_up = || backed_up().filter(|end| *end > state.earliest_offset());
-            uploaded_ends.push(state.cold_end().or_else(backed_up).unwrap_or(0));
+            uploaded_ends.push(self::partition(image, &partition, schedule).uploaded_end);
             catalog.partitions.push(PartitionOffsets {
                 topic: id.topic.0,
                 index: id.index,
@@ -80,39 +101,57 @@ pub(crate) async fn offsets(
     catalogs
 }
 
-/// The groups of one coordinator; `None` unless it stays loaded while they are read.
+/// The group and the topic after which a coordinator's offsets continue.
+pub(crate) type Cursor = (String, String);
+
+/// The groups of one coordinator, with a cursor if they have reached about `bytes_max`; `None` unless
+/// the coordinator stays loaded while they are read.
 pub(crate) async fn groups(
     image: &Image,
     shard: &GroupShard,
     coordinator: i32,
-) -> Option<GroupCatalog> {
-    let (mut groups, mut last) = (Vec::new(), None::<Arc<str>>);
-    while let Some(group) =
-        shard.inspect_partition(coordinator, |it| it.next_group(last.as_deref()))?
-    {
-        let (mut offsets, mut topic) = (Vec::new(), None::<Arc<str>>);
-        while let Some(name) =
-            shard.inspect_partition(coordinator, |it| it.next_topic(&group.id, topic.as_deref()))?
+    after: Option<Cursor>,
+    bytes_max: usize,
+) -> Option<(Vec<CatalogGroup>, Option<Cursor>)> {
+    let next_group = |last: Option<&str>| {
+        shard.inspect_partition(coordinator, |it| it.next_group(last).map(|group| group.id))
+    };
+    let (mut current, mut topic): (_, Option<Arc<str>>) = match after {
+        Some((group, topic)) => (Some(group.into()), Some(topic.into())),
+        None => (next_group(None)?, None),
+    };
+    let (mut groups, mut bytes) = (Vec::new(), 0);
+    while let Some(group) = current {
+        let mut offsets = Vec::new();
+        while bytes < bytes_max
+            && let Some(name) = shard
+                .inspect_partition(coordinator, |it| it.next_topic(&group, topic.as_deref()))?
         {
             if let Some(id) = image.topic(&name).map(|topic| topic.id.0) {
-                shard.inspect_partition(coordinator, |it| {
-                    let committed = it.commits(&group.id, &name, id);
-                    offsets.extend(committed.map(|(index, it)| CatalogOffset {
-                        topic: id,
-                        index,
-                        offset: it.offset,
-                        metadata: it.metadata.as_deref().unwrap_or_default().to_owned(),
-                    }));
+                shard.inspect_partition(coordinator, |machine| {
+                    for (index, it) in machine.commits(&group, &name, id) {
+                        let metadata = it.metadata.as_deref().unwrap_or_default().to_owned();
+                        bytes += size_of::<CatalogOffset>() + metadata.len();
+                        offsets.push(CatalogOffset {
+                            topic: id,
+                            index,
+                            offset: it.offset,
+                            metadata,
+                        });
+                    }
                 })?;
             }
-            topic = Some(name);
+            (topic, bytes) = (Some(name), bytes + group.len());
             yield_if_needed().await;
         }
         if !offsets.is_empty() {
-            groups.push(CatalogGroup { id: group.id.to_string(), offsets });
+            groups.push(CatalogGroup { id: group.to_string(), offsets });
         }
-        last = Some(group.id);
+        if let Some(topic) = topic.take().filter(|_| bytes >= bytes_max) {
+            return Some((groups, Some((group.to_string(), topic.to_string()))));
+        }
         yield_if_needed().await;
+        current = next_group(Some(&group))?;
     }
-    Some(GroupCatalog { groups, written_ms: 0 })
+    Some((groups, None))
 }

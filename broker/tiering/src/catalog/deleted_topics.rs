@@ -1,29 +1,33 @@
-//! Deletes the directories of deleted topics, and reports those of topics that the cluster does not
-//! know.
+//! Deletes the directories of deleted topics when their retention ends, and reports those of topics
+//! that the cluster does not know.
 //!
 //! Lives on: the metadata shard of the steward. That the metadata lacks a topic proves nothing: it
 //! may have been put back to a backup, or recovered without a majority. Only a committed deletion
-//! does.
+//! does. From format version 12 on, each manifest lists the deleted topics that still have a directory.
 
 use std::cell::{Cell, RefCell};
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::rc::Rc;
 use std::time::Duration;
 
 use cluster::MetadataWriter;
 use context::ShardContext;
-use metadata::TopicId;
-use remote_log::Layout;
+use metadata::{FormatVersion, Image, TopicId};
+use remote_log::{CatalogTopic, DeletedTopic, Layout, Manifest};
 use runtime::Mutant;
-use runtime::time::{Instant, sleep};
+use runtime::task::yield_if_needed;
+use runtime::time::{Instant, sleep, wall_clock_ms};
 
 use super::error::CustodyError;
 use super::steward::Steward;
+use super::stored_manifests::StoredManifests;
 use crate::bucket::Bucket;
 use crate::findings::UNKNOWN_OBJECTS;
 use crate::store::Store;
 
 const SEEN_DELETIONS_MAX: usize = 4096;
+/// A manifest follows a deletion within this time, unless the store fails.
+const RECENT_FOR: Duration = Duration::from_secs(if cfg!(simulation) { 20 } else { 600 });
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 const RETRY_AFTER: Duration = Duration::from_secs(5);
 
@@ -35,13 +39,19 @@ pub(crate) struct Absent {
     pub is_kept: bool,
 }
 
+/// The deleted topics of a manifest.
+type Deletions = BTreeMap<remote_log::TopicId, DeletedTopic>;
+
 pub(crate) struct DeletedTopics {
     shard: ShardContext,
     writer: Rc<MetadataWriter>,
     store: Rc<Store>,
     steward: Rc<Steward>,
+    pub(super) manifests: Rc<StoredManifests>,
     /// The latest deletions that this node has seen; the metadata keeps none below format version 7.
     seen: RefCell<VecDeque<TopicId>>,
+    /// The entries of the topics that were deleted just now, which may be too young for any manifest.
+    recent: RefCell<VecDeque<(CatalogTopic, Instant)>>,
     is_check_requested: Cell<bool>,
     /// The topics that are reported.
     unknown: RefCell<BTreeSet<TopicId>>,
@@ -55,18 +65,25 @@ impl DeletedTopics {
             writer: steward.writer.clone(),
             store: store.clone(),
             steward: steward.clone(),
+            manifests: Rc::default(),
             seen,
+            recent: RefCell::default(),
             is_check_requested,
             unknown,
         }
     }
 
-    pub fn note_deletion(&self, topic: TopicId) {
+    pub fn note_deletion(&self, topic: TopicId, entry: Option<CatalogTopic>) {
         let mut seen = self.seen.borrow_mut();
         if seen.len() == SEEN_DELETIONS_MAX {
             seen.pop_front();
         }
         seen.push_back(topic);
+        let mut recent = self.recent.borrow_mut();
+        recent.extend(entry.map(|entry| (entry, Instant::now())));
+        if recent.len() > SEEN_DELETIONS_MAX {
+            recent.pop_front();
+        }
         self.request_check();
     }
 
@@ -79,6 +96,12 @@ impl DeletedTopics {
         let (interval, mut due) = (self.shard.node.config.remote.task_interval, Instant::now());
         loop {
             sleep(POLL_INTERVAL).await;
+            while self
+                .recent
+                .borrow_mut()
+                .pop_front_if(|(_, at)| at.elapsed() > RECENT_FOR)
+                .is_some()
+            {}
             if !self.steward.is_here() || self.store.is_on_probation() {
                 self.report(BTreeSet::new());
             } else if self.is_check_requested.take() || due <= Instant::now() {
@@ -90,10 +113,7 @@ impl DeletedTopics {
 
     /// The topics of the store that are not in metadata that is at least as new as the listing.
     pub async fn absent(&self, bucket: &Bucket) -> Result<Vec<Absent>, CustodyError> {
-        let names = bucket.list(&bucket.layout().topics()).await?;
-        let parse = |name: &str| Layout::parse_topic(name).map(TopicId);
-        let kept: BTreeSet<_> = names.iter().filter_map(|it| parse(Layout::kept_by(it)?)).collect();
-        let mut topics: BTreeSet<_> = names.iter().filter_map(|name| parse(name)).collect();
+        let (mut topics, kept) = list_topics(bucket).await?;
         topics.extend(&kept);
         topics.retain(|topic| !self.exists(*topic));
         if !topics.is_empty() && !self.steward.catch_up().await {
@@ -112,12 +132,73 @@ impl DeletedTopics {
         self.writer.latest().topic_by_id(topic).is_some()
     }
 
+    /// The topics that are deleted in `image` and have a directory. Those that `previous` does not list
+    /// as deleted get the time `now_ms`.
+    pub async fn with_uploads(
+        &self,
+        bucket: &Bucket,
+        image: &Image,
+        previous: &Manifest,
+        now_ms: i64,
+    ) -> Result<Deletions, CustodyError> {
+        let is_absent = |id| image.topic_by_id(TopicId(id)).is_none();
+        let mut new = Vec::from_iter(self.recent.borrow().iter().map(|(topic, _)| topic.clone()));
+        for topic in &previous.catalog.topics {
+            if is_absent(topic.id) && image.deleted_topics.contains(TopicId(topic.id)) {
+                new.push(topic.clone());
+            }
+            yield_if_needed().await;
+        }
+        let mut deleted = previous.deleted.clone();
+        if new.is_empty() && deleted.is_empty() {
+            return Ok(deleted);
+        }
+        let (stored, kept) = list_topics(bucket).await?;
+        // A directory with a marker may have another history's records.
+        for topic in new.into_iter().filter(|it| !kept.contains(&TopicId(it.id))) {
+            deleted.entry(topic.id).or_insert(DeletedTopic { topic, deleted_ms: now_ms });
+        }
+        deleted.retain(|id, _| is_absent(*id) && stored.contains(&TopicId(*id)));
+        Ok(deleted)
+    }
+
+    /// The deleted topics that the next manifest would list.
+    pub async fn restorable(&self, bucket: &Bucket) -> Result<Deletions, CustodyError> {
+        if self.writer.latest().format_version() < FormatVersion::V12 {
+            return Ok(Deletions::new());
+        }
+        let newest = self.manifests.newest(bucket).await?.manifest;
+        self.with_uploads(bucket, &self.writer.latest(), &newest, wall_clock_ms()).await
+    }
+
+    pub fn retention_ms(&self) -> i64 {
+        self.store.images.settings().remote.deleted_retention_ms
+    }
+
+    /// Deletes the uploads of all deleted topics of this name, at an operator's request.
+    pub async fn purge(&self, bucket: &Bucket, name: &str) -> Result<(), CustodyError> {
+        for (id, _) in self.restorable(bucket).await?.iter().filter(|(_, it)| it.topic.name == name)
+        {
+            self.remove(bucket, TopicId(*id)).await?;
+            self.recent.borrow_mut().retain(|(topic, _)| topic.id != *id);
+            tracing::info!(topic = name, "purged the uploads of a deleted topic");
+        }
+        Ok(())
+    }
+
     async fn collect(&self, bucket: &Bucket) -> Result<(), CustodyError> {
+        let absent = self.absent(bucket).await?;
+        let listed =
+            if absent.is_empty() { Deletions::new() } else { self.restorable(bucket).await? };
         let is_garbage = |it: &Absent| {
-            it.is_deleted && !it.is_kept || Mutant::UnknownRemoteTopicsDeleted.is_on()
+            (it.is_deleted || listed.contains_key(&it.topic.0)) && !it.is_kept
+                || Mutant::UnknownRemoteTopicsDeleted.is_on()
         };
-        let (garbage, unknown): (Vec<_>, Vec<_>) =
-            self.absent(bucket).await?.into_iter().partition(is_garbage);
+        let (mut garbage, unknown): (Vec<_>, Vec<_>) = absent.into_iter().partition(is_garbage);
+        let now_ms = self.shard.node.clock.expiry_ms();
+        let has_expired =
+            |it: &DeletedTopic| now_ms.saturating_sub(it.deleted_ms).max(0) >= self.retention_ms();
+        garbage.retain(|it| listed.get(&it.topic.0).is_none_or(has_expired));
         self.report(unknown.iter().map(|it| it.topic).collect());
         if !garbage.is_empty() && bucket.defers_deletions() {
             return Err(CustodyError::NotAdmitted);
@@ -137,7 +218,8 @@ impl DeletedTopics {
         for topic in unknown.difference(&before) {
             let message = format!(
                 "the object store has segments of the topic with the id {topic}, which this cluster \
-                 does not know; they are kept until `millrace store clean` removes them"
+                 does not know; they are kept for `millrace restore --unknown-segments` until \
+                 `millrace store clean` removes them"
             );
             tracing::warn!("{message}");
             self.shard.node.problems.report(UNKNOWN_OBJECTS, &topic.to_string(), message);
@@ -160,4 +242,14 @@ impl DeletedTopics {
         self.report(unknown);
         Ok(())
     }
+}
+
+/// The topics that have a directory, and those that have a marker.
+async fn list_topics(
+    bucket: &Bucket,
+) -> Result<(BTreeSet<TopicId>, BTreeSet<TopicId>), CustodyError> {
+    let names = bucket.list(&bucket.layout().topics()).await?;
+    let parse = |name: &str| Layout::parse_topic(name).map(TopicId);
+    let kept = names.iter().filter_map(|it| parse(Layout::kept_by(it)?)).collect();
+    Ok((names.iter().filter_map(|name| parse(name)).collect(), kept))
 }

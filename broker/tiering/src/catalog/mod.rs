@@ -4,19 +4,25 @@
 //!
 //! Nothing is written until a cluster has its first tiered or backed-up topic.
 
+mod census;
 mod commands;
 mod contents;
 mod custody;
 mod deleted_topics;
 mod error;
+mod manifest_writer;
 mod other_history;
 mod settings;
 mod steward;
+mod stored_manifests;
 mod writer;
 
 pub use commands::{
-    confirm_store, remove_unknown_objects, stored_secrets, unknown_objects, write_catalogs,
+    StoredPoints, confirm_store, purge_deleted_topic, remove_unknown_objects, restore_points,
+    stored_secrets, unknown_objects, write_catalogs,
 };
 pub use error::CustodyError;
+pub use manifest_writer::ManifestDemand;
 pub use settings::{SecretsState, secrets_key};
+pub(crate) use stored_manifests::newest_manifest;
 pub use writer::CatalogWriter;

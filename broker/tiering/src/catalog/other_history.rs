@@ -3,7 +3,6 @@
 //!
 //! Lives on: the metadata shard, which asks the others for their partitions' ends. It has no state.
 
-use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::sync::Arc;
 
@@ -12,11 +11,12 @@ use cluster::MetadataWriter;
 use context::{Router, ShardContext, Sharded};
 use futures_util::future::{join_all, try_join_all};
 use metadata::TopicId;
-use remote_log::{CatalogTopic, Layout, OffsetCatalog, TopicCatalog, decode_object, encode_object};
+use remote_log::{CatalogTopic, Layout, TopicCatalog, decode_object, encode_object};
 use replica::Partitions;
 
 use super::deleted_topics::{Absent, DeletedTopics};
 use super::error::CustodyError;
+use super::{newest_manifest, stored_manifests};
 use crate::bucket::Bucket;
 
 /// Requests that are sent at a time.
@@ -45,23 +45,11 @@ impl OtherHistory {
     /// Whether the catalogs report records that a replica on this node lacks. A replica that only
     /// lags counts too, until it has caught up.
     pub async fn has_newer_records(self: &Rc<Self>, bucket: &Bucket) -> Result<bool, CustodyError> {
-        let (dir, mut ends) = (bucket.layout().offset_catalogs(), BTreeMap::new());
-        for names in bucket.list(&dir).await?.chunks(REQUESTS_MAX) {
-            let keys = Vec::from_iter(names.iter().map(|name| format!("{dir}/{name}")));
-            let decode = |bytes: Bytes| OffsetCatalog::decode(&bytes).ok();
-            let reads = keys.iter().map(|key| bucket.read_valid(key, None, decode));
-            for (catalog, _) in try_join_all(reads).await?.into_iter().flatten() {
-                for it in catalog.partitions {
-                    let end: &mut i64 = ends.entry((it.topic, it.index)).or_default();
-                    *end = it.end_offset.max(*end);
-                }
-            }
-        }
-        let ends = Arc::new(ends);
+        let manifest = Arc::new(newest_manifest(bucket).await?);
         let lacks_records = move |there: Rc<OtherHistory>| async move {
             there.partitions.owned().iter().filter(|it| !it.is_offline()).any(|partition| {
-                let reported = ends.get(&(partition.id.topic.0, partition.id.index));
-                reported.is_some_and(|end| *end > partition.state().high_watermark())
+                let reported = manifest.partition(partition.id.topic.0, partition.id.index);
+                reported.is_some_and(|it| it.end_offset > partition.state().high_watermark())
             })
         };
         let checks = self.shards().map(|to| self.on(to, lacks_records.clone()));
@@ -72,6 +60,9 @@ impl OtherHistory {
     /// the fork, be it a topic or a range of offsets, proves nothing about those.
     pub async fn keep(&self, bucket: &Bucket) -> Result<(), CustodyError> {
         let layout = bucket.layout();
+        if let Some(last) = stored_manifests::list(bucket).await?.names().last() {
+            bucket.keep(&last.dir(layout)).await?;
+        }
         for Absent { topic, .. } in self.topics.absent(bucket).await? {
             bucket.keep(&layout.topic(topic.0)).await?;
         }

@@ -1,8 +1,9 @@
 //! Writes the catalog objects that a shard is responsible for, whenever their content changes.
 //!
-//! Lives on: every shard. The steward writes the topics, the leader of a Raft group its
-//! offsets, and a group coordinator its committed offsets. A late write of a deposed leader can
-//! replace newer content with older, so unchanged objects are written again from time to time.
+//! Lives on: every shard. The steward writes the topics, the settings and the manifests. Before format
+//! version 12, the leader of a Raft group writes its offsets, and a group coordinator its committed
+//! offsets. A late write of a deposed leader can replace newer content with older, so unchanged
+//! catalogs are written again from time to time.
 
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
@@ -10,21 +11,23 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use cluster::{Change, MetadataWriter};
-use context::{ImageSubscriber, Images, Router, ShardContext, Sharded};
-use futures_util::future::{LocalBoxFuture, join_all};
+use cluster::{Change, MetadataWriter, Peers};
+use context::{ImageSubscriber, Images, Router, ShardContext, Sharded, part};
+use futures_util::future::{LocalBoxFuture, join, join_all};
 use groups::{GroupShard, OFFSETS_TOPIC};
 use metadata::{FormatVersion, ImageDelta, METADATA_SHARD, MetadataRecord, RemoteRecord};
-use remote_log::{Layout, encode_object};
+use remote_log::{GroupCatalog, Layout, encode_object};
 use replica::{Checkpointer, Partitions};
 use runtime::sync::Semaphore;
 use runtime::task::{self, Class};
 use runtime::time::{Instant, sleep, timeout, wall_clock_ms};
 
+use super::census::Census;
 use super::contents;
 use super::custody::Custody;
 use super::deleted_topics::DeletedTopics;
 use super::error::CustodyError;
+use super::manifest_writer::{ManifestDemand, ManifestWriter};
 use super::other_history::OtherHistory;
 use super::settings::SettingsCatalog;
 use super::steward::Steward;
@@ -70,6 +73,7 @@ pub struct CatalogWriter {
     is_reported_as_storeless: Cell<bool>,
     pub(super) topics: Rc<DeletedTopics>,
     pub(super) custody: Custody,
+    manifests: ManifestWriter,
 }
 
 /// An object whose content has changed.
@@ -85,6 +89,7 @@ impl CatalogWriter {
         groups: &Rc<GroupShard>,
         checkpointer: &Rc<Checkpointer>,
         writer: &Rc<MetadataWriter>,
+        peers: &Rc<Peers>,
         scheduler: &Rc<Scheduler>,
     ) -> Rc<CatalogWriter> {
         let collector = &scheduler.collector;
@@ -98,7 +103,13 @@ impl CatalogWriter {
             writer: writer.clone(),
             topics: topics.clone(),
         });
+        let census =
+            Rc::new(part!(Census: shard, images, partitions, raft, peers, groups, schedule));
+        census.register_calls();
+        let manifests = part!(ManifestWriter: census, steward, topics; stored: topics.manifests.clone(),
+            one_at_a_time: Semaphore::new(1), announced: Cell::default());
         shard.router.register(CatalogWriter {
+            manifests,
             groups: groups.clone(),
             shard: shard.clone(),
             images: images.clone(),
@@ -138,8 +149,26 @@ impl CatalogWriter {
         self.settings.key.as_ref().map(|key| key.fingerprint())
     }
 
-    /// Writes all objects of this shard, changed or not.
-    pub(super) async fn write_now(&self, as_steward: bool) -> Result<(), CustodyError> {
+    /// Writes a manifest if the format version has them; on the metadata shard. Returns the least pause
+    /// before the next.
+    pub(super) fn write_manifest<'a>(
+        &'a self,
+        bucket: &'a Bucket,
+        demand: ManifestDemand,
+    ) -> LocalBoxFuture<'a, Result<Duration, CustodyError>> {
+        Box::pin(async move {
+            match self.images.current().format_version() >= FormatVersion::V12 {
+                true => self.manifests.write(bucket, demand).await,
+                false => Ok(Duration::ZERO),
+            }
+        })
+    }
+
+    /// Writes all catalogs of this shard, changed or not. With a demand, it must be the steward.
+    pub(super) async fn write_now(
+        &self,
+        demand: Option<ManifestDemand>,
+    ) -> Result<(), CustodyError> {
         let bucket = self.bucket().ok_or(CustodyError::Unused)?;
         if self.store.is_on_probation() {
             return Err(CustodyError::NotAdmitted);
@@ -147,7 +176,7 @@ impl CatalogWriter {
         if !self.checkpointer.is_settled() {
             return Err(CustodyError::Metadata);
         }
-        if as_steward {
+        if demand.is_some() {
             if !(self.steward.is_here() && self.steward.catch_up().await) {
                 return Err(CustodyError::NotSteward);
             }
@@ -156,12 +185,16 @@ impl CatalogWriter {
                 return Err(CustodyError::Groups);
             }
         }
-        self.written.borrow_mut().clear();
-        self.write_round(&bucket).await.1?;
-        match as_steward && !self.written.borrow().contains_key(&bucket.layout().topic_catalog()) {
-            true => Err(CustodyError::NotSteward),
-            false => Ok(()),
+        // `backup now` rewrites the catalogs before and after its restore point.
+        if demand < Some(ManifestDemand::Requested) {
+            self.written.borrow_mut().clear();
         }
+        self.write_round(&bucket).await.1?;
+        let Some(demand) = demand else { return Ok(()) };
+        if !self.written.borrow().contains_key(&bucket.layout().topic_catalog()) {
+            return Err(CustodyError::NotSteward);
+        }
+        self.write_manifest(&bucket, demand).await.map(drop)
     }
 
     /// Writes what has changed since the last round, and renews the claim; part of a graceful shutdown.
@@ -184,7 +217,15 @@ impl CatalogWriter {
                     let _ = self.custody.supersede_backups(&bucket).await;
                 }
             };
-            let _ = timeout(STOP_TIMEOUT, finish).await;
+            // The whole cluster may be stopping, and the steward may be the last.
+            let manifest = async {
+                let has_leader =
+                    self.steward.is_here() || self.images.current().controller.is_some();
+                if self.shard.id == METADATA_SHARD && has_leader {
+                    let _ = self.write_manifest(&bucket, ManifestDemand::Available).await;
+                }
+            };
+            let _ = timeout(STOP_TIMEOUT, join(finish, manifest)).await;
         }
     }
 
@@ -208,11 +249,19 @@ impl CatalogWriter {
         let config = &self.shard.node.config.remote;
         let interval = config.catalog_interval.min(config.task_interval).max(POLL_INTERVAL / 5);
         loop {
-            let took = match self.checkpointer.is_settled() {
-                true => self.write_round(&bucket).await.0,
-                false => Duration::ZERO,
-            };
-            sleep(interval.max(took * PAUSE_FACTOR)).await;
+            let mut pause = Duration::ZERO;
+            if self.checkpointer.is_settled() {
+                pause = self.write_round(&bucket).await.0 * PAUSE_FACTOR;
+                if self.steward.is_here() {
+                    pause += self
+                        .write_manifest(&bucket, ManifestDemand::Available)
+                        .await
+                        .unwrap_or_default();
+                } else {
+                    self.topics.manifests.forget();
+                }
+            }
+            sleep(interval.max(pause)).await;
         }
     }
 
@@ -303,9 +352,15 @@ impl CatalogWriter {
                     });
                 }
             }
-            for (group, (mut offsets, uploaded_ends)) in
-                contents::offsets(&self.images.current(), &self.partitions, &self.schedule).await
-            {
+            let (catalogs, coordinators) = match image.format_version() < FormatVersion::V12 {
+                true => (
+                    contents::offsets(&self.images.current(), &self.partitions, &self.schedule)
+                        .await,
+                    self.groups.partitions(),
+                ),
+                false => Default::default(),
+            };
+            for (group, (mut offsets, uploaded_ends)) in catalogs {
                 offer(format!("{}/{}", layout.offset_catalogs(), group.0), &mut |now_ms| {
                     offsets.written_ms = now_ms;
                     match image.format_version() >= FormatVersion::V7 {
@@ -316,13 +371,15 @@ impl CatalogWriter {
                 task::yield_if_needed().await;
             }
             let mut outcome = Ok(());
-            for coordinator in self.groups.partitions() {
+            for coordinator in coordinators {
                 let current = self.images.current();
-                let Some(mut groups) = contents::groups(&current, &self.groups, coordinator).await
+                let Some((groups, _)) =
+                    contents::groups(&current, &self.groups, coordinator, None, usize::MAX).await
                 else {
                     outcome = Err(CustodyError::Groups);
                     continue;
                 };
+                let mut groups = GroupCatalog { groups, written_ms: 0 };
                 offer(format!("{}/{coordinator}", layout.group_catalogs()), &mut |now_ms| {
                     groups.written_ms = now_ms;
                     encode_object(&groups)
@@ -371,7 +428,10 @@ impl ImageSubscriber for CatalogWriter {
         if self.shard.id != METADATA_SHARD {
             return;
         }
-        delta.deleted_topics().for_each(|topic| self.topics.note_deletion(topic.id));
+        for topic in delta.deleted_topics() {
+            let entry = self.bucket().map(|_| contents::topic(delta.before, topic));
+            self.topics.note_deletion(topic.id, entry);
+        }
         let image = self.images.current();
         if image.remote_directory.is_some()
             && self.store.client.is_none()

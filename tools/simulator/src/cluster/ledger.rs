@@ -59,4 +59,14 @@ pub struct Commits {
     pub requested: BTreeSet<RecordId>,
     /// EndTxn succeeded.
     pub confirmed: BTreeSet<RecordId>,
+    /// The confirmed transactions of processors that have consumed input.
+    pub steps: Vec<Step>,
+}
+
+/// A transaction in which a group has moved forward.
+pub struct Step {
+    pub group: String,
+    /// The offset that it committed.
+    pub next: RecordId,
+    pub output: Vec<RecordId>,
 }

@@ -6,6 +6,7 @@
 //! next transaction (KAFKA-17754); with `transaction.version` 2 that must be harmless.
 
 use super::consume::Reader;
+use super::ledger::Step;
 use super::transactional::{Stopped, TransactionalProducer};
 use super::{Cluster, TopicPartition, transactions};
 use checker::{Assignment, Observation, OpId, OpKind, Outcome};
@@ -60,7 +61,12 @@ impl Processor {
             cluster.end(op, Outcome::Fail);
             return Err(Stopped);
         }
+        let output = self.producer.written.clone();
         let ended = self.producer.end(commit).await;
+        if let Some((last, _)) = input.last().filter(|_| commit && ended.is_ok()) {
+            let (group, next) = (self.id.clone(), (self.input.clone(), last + 1));
+            cluster.commits.borrow_mut().steps.push(Step { group, next, output });
+        }
         let (outcome, mark) = match (commit, &ended) {
             (true, Ok(())) => (Outcome::Ok, "a transaction committed"),
             (true, Err(Stopped)) => (Outcome::Info, "a commit failed"),

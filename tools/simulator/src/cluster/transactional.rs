@@ -45,7 +45,7 @@ pub struct TransactionalProducer {
     previous: Session,
     added: BTreeSet<TopicPartition>,
     /// The acknowledged records of the open transaction.
-    written: Vec<RecordId>,
+    pub written: Vec<RecordId>,
     has_retried: bool,
 }
 

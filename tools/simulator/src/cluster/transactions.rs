@@ -20,7 +20,7 @@ use runtime::time::{Instant, sleep, timeout};
 use std::rc::Rc;
 use std::time::Duration;
 
-const TRANSACTIONAL_IDS: [&str; 3] = ["txn0", "txn1", "txn2"];
+pub const TRANSACTIONAL_IDS: [&str; 3] = ["txn0", "txn1", "txn2"];
 /// With `producer-bound`, these end transactions without records, which leave only fences.
 const FENCE_IDS: [&str; 4] = ["fence0", "fence1", "fence2", "fence3"];
 const PARTITIONS_PER_EMPTY_TRANSACTION: usize = 4;

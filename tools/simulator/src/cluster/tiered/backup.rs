@@ -14,7 +14,7 @@ use protocol::messages::incremental_alter_configs_request::{
 };
 use protocol::messages::{DescribeConfigsRequest, IncrementalAlterConfigsRequest};
 use protocol::store::{
-    BACKUP, CATALOG, CHECKED_WITHIN, OPERATION, PARTITION, PartitionBackup, RESOURCE_TYPE,
+    BACKUP, CATALOG, CHECKED_WITHIN, OPERATION, PARTITION, PartitionBackup, RESOURCE_TYPE, STEWARD,
 };
 use record::{BatchHeader, EndTxnMarker};
 use remote_archive::{ArchiveError, PointInTime};
@@ -80,8 +80,18 @@ async fn alter(
     client.send_request(node, &request).await.is_ok_and(|it| it.responses[0].error_code == 0)
 }
 
+/// Whether some node accepts an operation on the store.
+pub async fn on_steward(client: &mut Client, arguments: &[(&str, &str)]) -> bool {
+    for node in 0..client.cluster.nodes.len() {
+        if alter(client, node, (RESOURCE_TYPE, ""), arguments).await {
+            return true;
+        }
+    }
+    false
+}
+
 /// What `millrace backup now` does for one partition, which `checks` the store. Returns its end.
-async fn upload(client: &mut Client, at: &TopicPartition, checks: bool) -> i64 {
+pub async fn upload(client: &mut Client, at: &TopicPartition, checks: bool) -> i64 {
     let (began, end) = (Instant::now(), offset_of(client, at, LATEST).await);
     loop {
         let within = format!("{CHECKED_WITHIN}{}", began.elapsed().as_millis());
@@ -100,6 +110,7 @@ async fn upload(client: &mut Client, at: &TopicPartition, checks: bool) -> i64 {
         let own = backups.find(|it| (&it.topic, it.index) == (&at.0, at.1));
         if own.as_ref().is_some_and(|it| it.uploaded_end >= Some(end))
             && alter(client, leader, (RESOURCE_TYPE, ""), &[(OPERATION, CATALOG)]).await
+            && on_steward(client, &[(OPERATION, CATALOG), (STEWARD, "true")]).await
         {
             return end;
         }
@@ -119,6 +130,7 @@ pub async fn check(cluster: &Rc<Cluster>) -> Result<(), String> {
     for at in &partitions {
         back_up_and_check(cluster, at, true).await?;
     }
+    super::group_offsets::check(cluster, None);
     let local = Vec::from_iter(partitions.iter().filter(|at| !is_tiered(plan, &at.0)));
     if let Some(at) = cluster.pick(&local)
         && lose_objects(cluster, at)

@@ -89,6 +89,14 @@ impl Contents {
         self.0.get(&offset).is_some_and(|batch| batch.ends_with(records))
     }
 
+    /// Whether a batch has the record at `offset`.
+    pub fn covers(&self, offset: i64) -> bool {
+        self.0.range(..=offset).next_back().is_some_and(|(base, checked)| {
+            let last_offset_delta = i32::from_be_bytes(checked[6..10].try_into().expect("4 bytes"));
+            offset <= base + i64::from(last_offset_delta)
+        })
+    }
+
     /// The latest value of each key, without the deleted ones.
     pub fn values(&self) -> BTreeMap<Vec<u8>, Vec<u8>> {
         let mut values = BTreeMap::new();

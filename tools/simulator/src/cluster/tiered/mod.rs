@@ -3,9 +3,10 @@
 //! The run's producers, consumers, transactions and share groups use these topics like any other,
 //! so the history checks cover cold reads.
 
-mod backup;
+pub mod backup;
 mod contents;
 mod damage;
+pub mod group_offsets;
 pub mod restore;
 mod rollback;
 mod site;

@@ -12,7 +12,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use record::{BatchView, EndTxnMarker};
-use remote_archive::{Archive, ArchiveError};
+use remote_archive::{Archive, ArchiveError, ArchivedPartition, PointInTime};
 use remote_log::{Layout, ObjectStore, Response, StoreError};
 
 use super::contents::{Contents, Isolation, offset_of};
@@ -118,10 +118,19 @@ pub fn restore(
         return Ok(Restored::default());
     };
     let partition = &archive.partitions(topic, &archive.offsets()?.0)?[at.1 as usize];
+    read(&archive, partition, None)
+}
+
+/// Restores a partition that may have been cut at `until`.
+pub fn read(
+    archive: &Archive,
+    partition: &ArchivedPartition,
+    until: Option<&PointInTime>,
+) -> Result<Restored, ArchiveError> {
     let (mut committed, mut open) = (Contents::default(), BTreeMap::<i64, Vec<_>>::new());
     let (mut reader, mut batches) = (archive.read(partition, partition.start_offset), Vec::new());
     while let Some(batch) = reader.next_batch()? {
-        batches.push(batch);
+        batches.push(until.map_or(batch.clone(), |until| until.adjust(batch)));
     }
     for batch in batches.iter().map(|bytes| BatchView::parse(bytes).expect("a whole batch")) {
         let producer_id = batch.header.producer_id;

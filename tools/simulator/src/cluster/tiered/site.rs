@@ -81,6 +81,7 @@ impl Site {
              millrace.shards.pin=false\nmillrace.wal.file.bytes=1048576\n\
              millrace.checkpoint.interval.ms=200\nlog.retention.check.interval.ms=1000\n\
              remote.log.storage.system.enable=true\nmillrace.remote.url=file:///unused\n\
+             millrace.backup.deleted.retention.ms=0\n\
              remote.log.manager.task.interval.ms={}\n",
             index + 1,
             self.task_interval.as_millis()

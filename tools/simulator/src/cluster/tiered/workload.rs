@@ -27,6 +27,7 @@ pub const LATEST_TIERED: i64 = -5;
 pub const PROPERTIES: &str = "remote.log.storage.system.enable=true\n\
                               millrace.remote.url=file:///unused\n\
                               millrace.remote.request.timeout.ms=6000\n\
+                              millrace.backup.deleted.retention.ms=10000\n\
                               remote.log.manager.task.interval.ms=2000\n";
 const CLEAN_TIMEOUT: Duration = Duration::from_secs(90);
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
@@ -76,6 +77,7 @@ pub async fn disturb(cluster: Rc<Cluster>) {
             let end = cluster.ends.borrow().get(&at).copied().unwrap_or(0);
             Reader::new(&cluster).read_at(&at, cluster.below(end as u64 + 1) as i64 / 2).await;
         }
+        super::group_offsets::check(&cluster, None);
         let state = &mut *cluster.store.state();
         if !state.late.is_empty() {
             cluster.mark("a failed write reached the object store later");

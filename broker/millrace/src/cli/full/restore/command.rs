@@ -1,17 +1,19 @@
-//! The options of `millrace restore`, and the choice of the store and of the cluster in it.
+//! The options of `millrace restore`, and the choice of the store.
 
 use std::error::Error;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use remote_archive::{Archive, ArchiveError};
+use client::{DeletedBackup, RestorePoint, RestorePoints};
+use remote_archive::Archive;
 use remote_store::{SideStore, StoreOptions};
 use security::SealKey;
 
+use super::origin::{choose_cluster, deleted_topics, describe};
 use super::selection::Selection;
 use super::settings::Settings;
-use super::source::{BucketSource, age};
+use super::source::BucketSource;
 use super::verify::verify;
 use crate::cli::config_file;
 use crate::cli::full::object_store;
@@ -37,6 +39,9 @@ pub(in crate::cli) struct RestoreArgs {
     /// Read and check everything that would be restored, without a cluster; fails if anything is lost.
     #[arg(long, conflicts_with = "dry_run")]
     verify: bool,
+    /// List the restore points and deleted topics, as `millrace backup list` does, without a cluster.
+    #[arg(long, conflicts_with_all = ["dry_run", "verify"])]
+    list: bool,
     #[command(flatten)]
     selection: Selection,
     #[command(flatten)]
@@ -56,11 +61,18 @@ pub(in crate::cli) fn run(args: &RestoreArgs, errors: cli::ErrorFormat) -> i32 {
 
 fn restore(args: &RestoreArgs) -> Result<(), Box<dyn Error>> {
     let (options, key) = store_and_key(args)?;
-    let archive = choose_cluster(&Arc::new(SideStore::start(options, THREADS)?), args)?;
+    let store = Arc::new(SideStore::start(options, THREADS)?);
+    let target = Some(&args.load).filter(|_| !args.verify && !args.list);
+    let archive = choose_cluster(&store, args.cluster.as_deref(), &args.selection, target)?;
+    cli::note(&format!("the source is {}", describe(&archive)));
+    if args.list {
+        return list(&archive, args.load.wants_json());
+    }
     let allow_data_loss = args.selection.allow_data_loss || args.verify;
     let selection = Selection { allow_data_loss, ..args.selection.clone() };
-    let settings =
-        selection.includes_settings().then(|| Settings::read(&archive, &selection, key.as_ref()));
+    let settings = selection
+        .includes_settings()
+        .then(|| Settings::read(&archive, &args.selection, key.as_ref()));
     let settings = settings.transpose()?;
     if let Some(settings) = &settings {
         cli::note(&format!("the store has {settings}"));
@@ -72,6 +84,9 @@ fn restore(args: &RestoreArgs) -> Result<(), Box<dyn Error>> {
         cli::note(&format!("partitions end at {}", cli::show_time(ms)));
     }
     let source = BucketSource::open(archive, &selection, settings)?;
+    if let Some(ms) = source.point_ms {
+        cli::note(&format!("groups continue at the restore point {}", cli::show_time(ms)));
+    }
     match args.verify {
         true => verify(&source, args.load.wants_json()),
         false => cli::load(&source, &args.load).map_err(|error| format!("{error:#}").into()),
@@ -101,42 +116,17 @@ fn store_and_key(args: &RestoreArgs) -> Result<(StoreOptions, Option<SealKey>), 
     Ok((options, key))
 }
 
-fn choose_cluster(store: &Arc<SideStore>, args: &RestoreArgs) -> Result<Archive, Box<dyn Error>> {
-    let (mut archives, mut unreadable) = (Vec::new(), None);
-    let is_wanted = |name: &str| args.cluster.as_deref() == Some(name);
-    for directory in Archive::clusters(&**store)? {
-        match Archive::open(store.clone(), &directory) {
-            Ok(archive) if is_wanted(&directory) => return Ok(archive),
-            Ok(archive) => archives.push(archive),
-            Err(error) if is_wanted(&directory) => return Err(error.into()),
-            Err(ArchiveError::Store { source: remote_log::StoreError::NotFound, .. }) => {}
-            Err(error) => unreadable = Some(error),
-        }
-    }
-    let all: String = archives.iter().map(describe).collect();
-    match (&args.cluster, unreadable) {
-        (Some(_), _) => archives.retain(|archive| is_wanted(&archive.catalog.cluster_id)),
-        // It may be the one that is meant.
-        (None, Some(error)) => return Err(error.into()),
-        (None, None) if archives.len() > 1 && !args.verify => {
-            // The new cluster may use the same store.
-            let target = args.load.cluster_id().map_err(|error| format!("{error:#}"))?;
-            archives.retain(|archive| Some(&archive.catalog.cluster_id) != target.as_ref());
-        }
-        (None, None) => {}
-    }
-    match archives.pop() {
-        Some(archive) if archives.is_empty() => Ok(archive),
-        _ if all.is_empty() => Err("no cluster has written to this URL; check its prefix".into()),
-        _ => Err(format!("choose one of these directories with --cluster:{all}").into()),
-    }
-}
-
-fn describe(archive: &Archive) -> String {
-    let (directory, catalog) = (archive.directory().escape_debug(), &archive.catalog);
-    format!(
-        "\n  {directory}: {} topic(s), written {}",
-        catalog.topics.len(),
-        age(catalog.written_ms)
-    )
+fn list(archive: &Archive, as_json: bool) -> Result<(), Box<dyn Error>> {
+    let (mut found, complete) = (RestorePoints::default(), archive.manifests.newest_complete()?);
+    found.points.extend(archive.manifests.names.iter().map(|name| RestorePoint {
+        time_ms: name.time_ms,
+        is_requested: name.is_requested,
+        is_complete: Some(*name) <= complete,
+    }));
+    found.deleted.extend(deleted_topics(archive).map(|it| DeletedBackup {
+        topic: it.topic.name.clone(),
+        deleted_ms: it.deleted_ms,
+        expiry_ms: None,
+    }));
+    Ok(cli::print_restore_points(found, as_json)?)
 }

@@ -4,6 +4,8 @@
 //! depend on the old one's objects afterwards.
 
 mod command;
+mod groups;
+mod origin;
 mod selection;
 mod settings;
 mod source;

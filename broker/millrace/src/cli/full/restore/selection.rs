@@ -14,13 +14,19 @@ pub(super) struct Selection {
     /// Append this to the topics' names, to restore them beside topics that exist.
     #[arg(long, value_name = "TEXT")]
     pub suffix: Option<String>,
+    /// Restore the deleted topic of each --topic, although a newer topic has its name.
+    #[arg(long, requires = "topics", conflicts_with = "unknown_segments")]
+    pub deleted: bool,
+    /// Give groups their latest offsets, even if they then skip work whose output is not restored.
+    #[arg(long, requires = "allow_data_loss", conflicts_with = "skip_groups")]
+    pub latest_offsets: bool,
     /// Do not restore the offsets and configs of groups.
     #[arg(long)]
     pub skip_groups: bool,
     /// Turn tiering and backups off in the restored topics, for a cluster without an object store.
     #[arg(long)]
     pub no_tiering: bool,
-    /// Skip lost records and transactions whose outcome is lost, and report their offsets.
+    /// Skip lost records, transactions whose outcome is lost, and stale secrets, and report them.
     #[arg(long)]
     pub allow_data_loss: bool,
     /// Restore the segments and topics that the cluster reported as unknown, instead of its own.

@@ -56,13 +56,17 @@ impl Settings {
             return if selection.settings_only { Err(absent.to_owned()) } else { Ok(settings) };
         };
         let mut records = decode_records(&catalog.records).map_err(unreadable)?;
-        if let Some(stale) = stale.as_ref().filter(|_| !selection.skip_secrets) {
+        // Consent to a loss is no consent to revoked passwords.
+        let gives_up =
+            stale.is_some() && selection.allow_data_loss && !selection.allow_stale_secrets;
+        let skips_secrets = selection.skip_secrets || gives_up;
+        if let Some(stale) = stale.as_ref().filter(|_| !skips_secrets) {
             settings.warnings.push(accept_stale(stale.written_ms, selection)?);
         }
         let catalog = stale.unwrap_or(catalog);
         let count = catalog.secrets;
         match (&catalog.sealed, key) {
-            (Some(sealed), Some(key)) if !selection.skip_secrets => {
+            (Some(sealed), Some(key)) if !skips_secrets => {
                 let secrets = key.open(&catalog.records, sealed).ok_or(
                     "the key does not decrypt the users and secret configs in the store: it is not \
                      the lost cluster's millrace.backup.secrets.key, or the object was altered. \
@@ -71,7 +75,7 @@ impl Settings {
                 records.extend(decode_records(&secrets).map_err(unreadable)?);
             }
             _ if count == 0 => {}
-            (Some(_), None) if !selection.skip_secrets => {
+            (Some(_), None) if !skips_secrets => {
                 return Err(format!(
                     "the store has {count} encrypted credential(s) and secret config(s); give the lost \
                      cluster's millrace.backup.secrets.key with --secrets-key-file, or pass \
@@ -277,7 +281,8 @@ fn accept_stale(written_ms: i64, selection: &Selection) -> Result<String, String
     match selection.allow_stale_secrets {
         true => Ok(warning),
         false => Err(format!(
-            "{warning}; pass --allow-stale-secrets or --skip-secrets. Nothing was restored"
+            "{warning}; pass --allow-stale-secrets to restore them, or --allow-data-loss to skip \
+             them. Nothing was restored"
         )),
     }
 }

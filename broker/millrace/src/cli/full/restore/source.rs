@@ -7,13 +7,15 @@ use std::time::SystemTime;
 
 use bytes::Bytes;
 use client::Client;
-use importer::{
-    BatchReader, CopiedOffset, ImportError, Inventory, Source, SourcePartition, SourceTopic,
-};
+use importer::{BatchReader, ImportError, Inventory, Source, SourcePartition, SourceTopic};
 use metadata::SCHEMAS_TOPIC;
-use remote_archive::{Archive, ArchiveError, ArchivedPartition, PartitionReader, PointInTime};
+use remote_archive::{
+    Archive, ArchiveError, ArchivedPartition, PartitionReader, PointInTime, RestoredGroups,
+};
 use remote_log::{CatalogTopic, TopicCatalog};
 
+use super::groups::{Choice, add_groups};
+use super::origin::revive_topics;
 use super::selection::Selection;
 use super::settings::Settings;
 
@@ -30,7 +32,9 @@ const INHERITED_KEYS: [&str; 7] = [
 ];
 
 pub(super) struct BucketSource {
-    archive: Archive,
+    pub archive: Archive,
+    /// The time of the restore point that has the group offsets.
+    pub point_ms: Option<i64>,
     inventory: Inventory,
     /// In the order of the inventory's topics.
     partitions: Vec<Vec<ArchivedPartition>>,
@@ -51,6 +55,8 @@ impl BucketSource {
         }
         if selection.unknown_segments {
             archive.read_unknown_segments().map_err(explain)?;
+        } else {
+            revive_topics(&mut archive, selection)?.iter().for_each(|line| cli::note(line));
         }
         let catalog = &archive.catalog;
         let is_known = |name: &&String| catalog.topics.iter().any(|topic| topic.name == **name);
@@ -100,54 +106,54 @@ impl BucketSource {
             inventory.warnings.extend(torn_transactions(&archive, point));
         }
         inventory.warnings.extend(settings.iter().flat_map(|it| it.warnings.clone()));
-        let mut source =
-            BucketSource { archive, inventory, partitions, point, settings, losses: 0 };
+        let mut source = BucketSource {
+            archive,
+            point_ms: None,
+            inventory,
+            partitions,
+            point,
+            settings,
+            losses: 0,
+        };
+        let mut skipped = source.archive.take_skipped();
         if !selection.skip_groups && !selection.unknown_segments && !selection.settings_only {
-            source.add_groups(&positions)?;
+            source.add_groups(&positions, selection, !skipped.is_empty())?;
         }
-        let skipped = source.archive.take_skipped();
+        skipped.extend(source.archive.take_skipped());
         source.losses = skipped.len();
         source.inventory.warnings.extend(skipped);
         source.inventory.warnings.push(format!(
             "the cluster last reported a change {}; what it accepted later and did not upload is \
              missing too, and a transaction whose commit was not uploaded is aborted in that \
              partition only",
-            age(reported_ms.max(source.archive.catalog.written_ms))
+            age(reported_ms)
         ));
         Ok(source)
     }
 
-    /// An offset after the restored records would make its group skip new ones, so it moves back.
-    fn add_groups(&mut self, positions: &BTreeMap<[u8; 16], usize>) -> Result<(), Box<dyn Error>> {
-        let inventory = &mut self.inventory;
-        for group in self.archive.groups().map_err(explain)? {
-            let (mut offsets, mut moved) = (Vec::new(), 0);
-            for committed in group.offsets {
-                let Some(topic) =
-                    positions.get(&committed.topic).map(|nth| &inventory.topics[*nth])
-                else {
-                    continue;
-                };
-                let Some(bounds) = topic.partitions.get(committed.index as usize) else { continue };
-                moved += usize::from(committed.offset > bounds.end);
-                offsets.push(CopiedOffset {
-                    topic: topic.name.clone(),
-                    partition: committed.index,
-                    offset: committed.offset.min(bounds.end),
-                    metadata: committed.metadata,
-                });
-            }
-            if moved > 0 {
-                inventory.warnings.push(format!(
-                    "group {} had consumed records that are not restored; it continues at the \
-                     restored end of {moved} partition(s)",
-                    group.id
-                ));
-            }
-            if !offsets.is_empty() {
-                inventory.group_offsets.insert(group.id, offsets);
-            }
-        }
+    fn add_groups(
+        &mut self,
+        positions: &BTreeMap<[u8; 16], usize>,
+        selection: &Selection,
+        has_losses: bool,
+    ) -> Result<(), Box<dyn Error>> {
+        let topics = positions.iter().map(|(id, nth)| (*id, &self.partitions[*nth][..])).collect();
+        let groups =
+            RestoredGroups::choose(&self.archive, &topics, self.point.as_ref()).map_err(explain)?;
+        let (newest, inventory) = (&self.archive.manifests.newest, &mut self.inventory);
+        let choice = match newest {
+            None => Choice::Undated,
+            Some(_) if selection.latest_offsets => Choice::Latest,
+            Some(_) => Choice::Safe,
+        };
+        let lacks_topics =
+            newest.iter().flat_map(|it| it.all_partitions()).any(|(id, index, it)| {
+                let restored = topics.get(&id).and_then(|all| all.get(index as usize));
+                !it.is_uploaded
+                    && restored.is_some_and(|restored| restored.end_offset < it.end_offset)
+            });
+        self.point_ms = groups.point_ms.filter(|_| choice == Choice::Safe);
+        add_groups(inventory, groups, positions, choice, has_losses || lacks_topics);
         let configs = self.archive.catalog.group_configs.iter().cloned();
         inventory.group_configs = configs.map(|(id, it)| (id, it.into_iter().collect())).collect();
         Ok(())

@@ -23,8 +23,11 @@ pub(super) fn verify(source: &BucketSource, as_json: bool) -> Result<(), Box<dyn
     let (topics, losses) = (inventory.topics.len(), source.losses + skipped.len());
     let warnings = Vec::from_iter(inventory.warnings.iter().chain(&skipped));
     if as_json {
-        let report =
-            json!({"topics": topics, "bytes": bytes, "losses": losses, "warnings": warnings});
+        let report = json!({
+            "topics": topics, "bytes": bytes, "losses": losses, "warnings": warnings,
+            "source": source.archive.directory(), "groups": inventory.group_offsets.len(),
+            "restore_point": source.point_ms.map(cli::show_time),
+        });
         cli::print_line(report);
     } else {
         warnings.iter().for_each(|it| cli::note(&format!("warning: {}", it.replace('\n', " "))));

@@ -1,0 +1,71 @@
+//! Reads and prints the restore points and the deleted topics in the store.
+
+use anyhow::Result;
+use client::{Client, ClientError, RemoteStore, RestorePoints};
+use serde_json::json;
+
+use crate::backup_secrets::ASKED_MAX;
+use crate::output;
+use crate::position::show;
+
+/// The response of the first node that can read the store.
+pub(crate) fn fetch(client: &mut Client) -> Result<RestorePoints, ClientError> {
+    let mut outcome = Ok(RestorePoints::default());
+    for node in client.live_nodes()?.into_iter().take(ASKED_MAX) {
+        outcome = RemoteStore::of(client).restore_points(node.id);
+        if outcome.is_ok() {
+            break;
+        }
+    }
+    outcome
+}
+
+/// The time of the newest complete restore point, and a sentence about it.
+pub(crate) fn describe(client: &mut Client) -> (Option<String>, String) {
+    match fetch(client).map(|found| found.points.into_iter().rfind(|it| it.is_complete)) {
+        Ok(Some(point)) => {
+            let time = show(point.time_ms);
+            (Some(time.clone()), format!("the newest complete restore point is {time}"))
+        }
+        Ok(None) => (None, "the store has no complete restore point".to_owned()),
+        Err(error) => (None, error.to_string()),
+    }
+}
+
+/// Prints the report of `millrace backup list`.
+pub fn print(mut found: RestorePoints, as_json: bool) -> Result<()> {
+    found.deleted.sort_by_key(|it| it.deleted_ms);
+    let (points, deleted) = (found.points.iter(), found.deleted.iter());
+    if as_json {
+        let points = points.map(|it| {
+            let time = show(it.time_ms);
+            json!({"time": time, "requested": it.is_requested, "complete": it.is_complete})
+        });
+        let deleted = deleted.map(|it| {
+            let kept_until = it.expiry_ms.map(show);
+            json!({"name": it.topic, "deleted": show(it.deleted_ms), "kept_until": kept_until})
+        });
+        let (points, deleted) = (Vec::from_iter(points), Vec::from_iter(deleted));
+        return output::json(&json!({"points": points, "deleted_topics": deleted}));
+    }
+    if found.points.is_empty() {
+        output::lines([
+            "no restore points; they need a tiered or backed-up topic, and format version 12",
+        ])?;
+    } else {
+        let rows = points.map(|it| {
+            let origin = if it.is_requested { "backup now" } else { "cluster" };
+            let records = if it.is_complete { "complete" } else { "incomplete" };
+            vec![show(it.time_ms), origin.to_owned(), records.to_owned()]
+        });
+        output::table(&["restore point", "made by", "records"], rows)?;
+    }
+    if found.deleted.is_empty() {
+        return Ok(());
+    }
+    output::lines([""])?;
+    let rows = deleted.map(|it| {
+        vec![it.topic.clone(), show(it.deleted_ms), it.expiry_ms.map_or("-".to_owned(), show)]
+    });
+    output::table(&["deleted topic", "deleted", "kept until"], rows)
+}

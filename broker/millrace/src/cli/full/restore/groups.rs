@@ -1,0 +1,88 @@
+//! The group offsets of a restore, and the warnings that name the groups that repeat or may skip work.
+
+use std::collections::BTreeMap;
+
+use importer::{CopiedOffset, Inventory};
+use remote_archive::{RestoredGroups, RestoredOffset};
+use remote_log::TopicId;
+
+/// Which offsets the groups get.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Choice {
+    /// Those of the restore point.
+    Safe,
+    /// The latest, at the operator's request.
+    Latest,
+    /// The latest, because the store has no restore points.
+    Undated,
+}
+
+/// `positions` has the place of each topic in the inventory. `has_gaps`: a restored topic lacks
+/// records that no restore point waits for.
+pub(super) fn add_groups(
+    inventory: &mut Inventory,
+    groups: RestoredGroups,
+    positions: &BTreeMap<TopicId, usize>,
+    choice: Choice,
+    has_gaps: bool,
+) {
+    let point = groups.point_ms.map_or("the oldest restored records".to_owned(), |ms| {
+        format!("its offsets of {}", cli::show_time(ms))
+    });
+    let reason = match choice {
+        Choice::Safe => "some topics were not uploaded, or have lost records",
+        Choice::Latest => "its offsets may be newer than the restored records",
+        Choice::Undated => {
+            "this backup does not show whether its offsets are newer than the records"
+        }
+    };
+    let (mut warn, topics) = (|line| inventory.warnings.push(line), &inventory.topics);
+    if groups.offsets.is_empty() && choice == Choice::Undated {
+        warn(
+            "the store has no group offsets; this backup does not show whether it had any"
+                .to_owned(),
+        );
+    }
+    if !groups.offsets.is_empty() && groups.point_ms.is_none() && choice == Choice::Safe {
+        warn(
+            "no restore point has all its records, so groups begin at the oldest records"
+                .to_owned(),
+        );
+    }
+    for (id, restored) in groups.offsets {
+        let (mut offsets, mut beyond, mut unsafe_count) = (Vec::new(), 0, 0_i64);
+        for RestoredOffset { latest, safe } in restored {
+            let topic = &topics[positions[&latest.topic]];
+            // An offset after the restored records would make its group skip new ones.
+            let end = topic.partitions[latest.index as usize].end;
+            beyond += usize::from(latest.offset > end);
+            unsafe_count =
+                unsafe_count.saturating_add(latest.offset.min(end).saturating_sub(safe.offset));
+            let chosen = if choice == Choice::Safe { safe } else { latest };
+            offsets.push(CopiedOffset {
+                topic: topic.name.clone(),
+                partition: chosen.index,
+                offset: chosen.offset.min(end),
+                metadata: chosen.metadata,
+            });
+        }
+        if beyond > 0 {
+            warn(format!(
+                "group {id} had consumed records that are not restored, in {beyond} partition(s)"
+            ));
+        }
+        if unsafe_count > 0 && choice == Choice::Safe {
+            warn(format!(
+                "group {id} continues at {point} and reads {unsafe_count} offset(s) again, because \
+                 what it wrote later may not be restored"
+            ));
+        }
+        if has_gaps || unsafe_count > 0 && choice != Choice::Safe {
+            warn(format!(
+                "group {id} may skip input whose output is not restored: {reason}. If it writes to \
+                 such topics, move it back with `millrace group seek` before it starts"
+            ));
+        }
+        inventory.group_offsets.insert(id, offsets);
+    }
+}

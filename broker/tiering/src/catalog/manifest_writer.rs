@@ -1,0 +1,130 @@
+//! Writes a new manifest when the cluster's state has changed, and thins out the old manifests.
+//!
+//! Lives on: the metadata shard of the steward, and of any node while it shuts down. Two nodes may
+//! write at once: each manifest is valid by itself, and none is overwritten.
+
+use std::cell::Cell;
+use std::rc::Rc;
+use std::sync::Arc;
+use std::time::Duration;
+
+use metadata::{Image, PartitionId};
+use remote_log::{Manifest, ManifestName, ManifestPartition, encode_object};
+use runtime::sync::Semaphore;
+use runtime::task::compute_urgent;
+
+use super::census::{Census, Reports};
+use super::contents;
+use super::deleted_topics::DeletedTopics;
+use super::error::CustodyError;
+use super::steward::Steward;
+use super::stored_manifests::{Newest, StoredManifests};
+use crate::bucket::Bucket;
+
+/// The least pause between two rounds, for each partition and each group offset.
+const PAUSE_PER_ENTRY: Duration = Duration::from_micros(20);
+/// Manifests that one round deletes.
+const DELETIONS_MAX: usize = 8;
+
+/// What is asked of a manifest. Each demand includes the earlier ones.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum ManifestDemand {
+    /// It has whatever the leaders report.
+    Available,
+    /// It has all groups, and is read back if nothing has changed.
+    Checked,
+    /// It is a new, requested one.
+    Requested,
+    /// It has all partitions that are uploaded.
+    Whole,
+}
+
+pub(super) struct ManifestWriter {
+    pub census: Rc<Census>,
+    pub steward: Rc<Steward>,
+    pub topics: Rc<DeletedTopics>,
+    pub stored: Rc<StoredManifests>,
+    pub one_at_a_time: Semaphore,
+    /// What this node last wrote to `Layout::newest_manifest`.
+    pub announced: Cell<Option<ManifestName>>,
+}
+
+impl ManifestWriter {
+    /// Returns the least pause before the next round.
+    pub async fn write(
+        &self,
+        bucket: &Bucket,
+        demand: ManifestDemand,
+    ) -> Result<Duration, CustodyError> {
+        let _lock = self.one_at_a_time.acquire(1).await;
+        if demand >= ManifestDemand::Checked {
+            self.stored.forget();
+            self.announced.set(None);
+        }
+        let Newest { listing, name: newest, manifest: previous } =
+            self.stored.newest(bucket).await?;
+        let reports = self.census.take().await;
+        if demand >= ManifestDemand::Checked && !reports.has_all_groups {
+            return Err(CustodyError::Groups);
+        }
+        // The manifest must have every topic to which a group can have written.
+        if !self.steward.catch_up().await {
+            return Err(CustodyError::Metadata);
+        }
+        let (image, time_ms) = (self.steward.writer.latest(), reports.time_ms);
+        let deleted = self.topics.with_uploads(bucket, &image, &previous, time_ms).await?;
+        let mut manifest =
+            Manifest { catalog: contents::topics(&image).await, deleted, ..Manifest::default() };
+        let is_requested = demand >= ManifestDemand::Requested;
+        let reusable = newest.filter(|it| !is_requested && Some(it) == listing.names().last());
+        let build = move || {
+            if !add_reports(&mut manifest, &image, reports) && demand == ManifestDemand::Whole {
+                return Err(CustodyError::Metadata);
+            }
+            manifest.inherit(&previous);
+            let entries = manifest.all_partitions().count() + manifest.all_offsets().count();
+            let is_due = reusable.is_none() || manifest != *previous;
+            Ok((entries, is_due.then(|| (encode_object(&manifest), Arc::new(manifest)))))
+        };
+        // A busy node must not starve its backup, and a shutdown waits only briefly.
+        let ((entries, new), layout, mut newest) =
+            (compute_urgent(build).await?, bucket.layout(), reusable);
+        if let Some((bytes, manifest)) = new {
+            let (sequence, id) = (listing.next_sequence(), runtime::random::u64());
+            let name = *newest.insert(ManifestName { sequence, time_ms, id, is_requested });
+            bucket.put(&name.key(layout), vec![bytes]).await?;
+            self.stored.remember(name, manifest);
+        }
+        if let Some(name) = newest.filter(|_| newest != self.announced.get()) {
+            bucket.put(&layout.newest_manifest(), vec![encode_object(&name)]).await?;
+            self.announced.set(newest);
+        }
+        if demand == ManifestDemand::Available && !bucket.defers_deletions() {
+            let obsolete = listing.obsolete(self.steward.shard.node.clock.expiry_ms());
+            let dirs = obsolete.iter().take(DELETIONS_MAX).map(|name| name.dir(layout));
+            bucket.delete_dirs(&Vec::from_iter(dirs)).await?;
+        }
+        Ok(PAUSE_PER_ENTRY * entries as u32)
+    }
+}
+
+/// Returns whether every uploaded partition has reported.
+fn add_reports(manifest: &mut Manifest, image: &Image, reports: Reports) -> bool {
+    for topic in image.topics().filter(|topic| !topic.internal) {
+        let tiering = topic.config.tiering;
+        let is_uploaded = match tiering.is_enabled {
+            true => !tiering.is_copy_disabled,
+            false => tiering.backup_interval_ms.is_some(),
+        };
+        let silent = ManifestPartition { is_uploaded, ..ManifestPartition::default() };
+        let entry = |index| {
+            let report = reports.partitions.get(&PartitionId { topic: topic.id, index });
+            (index, report.copied().unwrap_or(silent))
+        };
+        manifest
+            .partitions
+            .insert(topic.id.0, (0..topic.partitions.len() as i32).map(entry).collect());
+    }
+    manifest.groups = reports.groups;
+    manifest.all_partitions().all(|(.., it)| it.is_confirmed || !it.is_uploaded)
+}

@@ -1,0 +1,83 @@
+//! The manifests of one cluster.
+
+use std::borrow::Cow;
+use std::sync::Arc;
+
+use remote_log::{
+    Layout, Manifest, ManifestListing, ManifestName, ObjectStore, StoreError, decode_object,
+};
+
+use crate::objects::{ArchiveError, decode, wait};
+
+/// The manifests up to the newest readable one. A cluster before format version 12 has none.
+pub struct Manifests {
+    store: Arc<dyn ObjectStore>,
+    directory: String,
+    /// Oldest first.
+    pub names: Vec<ManifestName>,
+    /// That of the last name.
+    pub newest: Option<Manifest>,
+    /// Why a newer manifest cannot be read.
+    pub(crate) loss: Option<ArchiveError>,
+}
+
+impl Manifests {
+    pub(crate) fn open(
+        store: Arc<dyn ObjectStore>,
+        directory: &str,
+    ) -> Result<Manifests, ArchiveError> {
+        let (key, dir) = (Layout(directory).newest_manifest(), Layout(directory).manifests());
+        let announced =
+            match decode(&key, store.get(&key, None), |it| decode_object::<ManifestName>(&it)) {
+                Err(error) if error.is_data_loss() => None,
+                read => Some(read?),
+            };
+        let mut names =
+            ManifestListing::parse(&wait(&dir, store.list_objects(&dir))?).names().to_vec();
+        names.extend(announced.filter(|it| Some(it) > names.last()));
+        let mut all =
+            Manifests { store, directory: directory.to_owned(), names, newest: None, loss: None };
+        while let (None, Some(&name)) = (&all.newest, all.names.last()) {
+            match all.fetch(name) {
+                Err(error) if error.is_data_loss() => {
+                    all.loss.get_or_insert(error);
+                    all.names.pop();
+                }
+                read => all.newest = Some(read?),
+            }
+        }
+        Ok(all)
+    }
+
+    fn fetch(&self, name: ManifestName) -> Result<Manifest, ArchiveError> {
+        let key = name.key(Layout(&self.directory));
+        decode(&key, self.store.get(&key, None), |bytes| decode_object(&bytes))
+    }
+
+    /// `None` if a running cluster has deleted the manifest since the listing.
+    pub(crate) fn read(
+        &self,
+        name: ManifestName,
+    ) -> Result<Option<Cow<'_, Manifest>>, ArchiveError> {
+        if Some(&name) == self.names.last() {
+            return Ok(self.newest.as_ref().map(Cow::Borrowed));
+        }
+        match self.fetch(name) {
+            Err(ArchiveError::Store { source: StoreError::NotFound, .. }) => Ok(None),
+            read => Ok(Some(Cow::Owned(read?))),
+        }
+    }
+
+    /// The newest manifest for which [`Manifest::is_complete`] holds.
+    pub fn newest_complete(&self) -> Result<Option<ManifestName>, ArchiveError> {
+        let Some(newest) = &self.newest else { return Ok(None) };
+        for &name in self.names.iter().rev() {
+            match self.read(name) {
+                Ok(Some(manifest)) if manifest.is_complete(newest) => return Ok(Some(name)),
+                Err(error) if !error.is_data_loss() => return Err(error),
+                Ok(_) | Err(_) => {}
+            }
+        }
+        Ok(None)
+    }
+}

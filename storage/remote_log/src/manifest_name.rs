@@ -1,0 +1,159 @@
+//! The names of manifests, and which manifests stay in the store.
+
+use std::fmt;
+
+use serde::{Deserialize, Serialize};
+
+use crate::layout::Layout;
+
+const OBJECT: &str = "manifest";
+const REQUESTED: &str = "-requested";
+/// A replaced manifest stays this long for readers that have listed it.
+const AGE_MS_MIN: i64 = if cfg!(simulation) { 5_000 } else { 60_000 };
+const AGE_MS_MAX: i64 = 30 * 86_400_000;
+/// The manifests that stay are at most their age divided by this apart.
+const DENSITY: i64 = 8;
+/// So many of the newest requested manifests stay at any age.
+const REQUESTED_MAX: usize = 100;
+
+/// Identifies one attempt to write a [`Manifest`](crate::Manifest). The greatest is the newest.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct ManifestName {
+    /// One more than the greatest in the store, so that no clock decides the order.
+    pub sequence: u64,
+    /// The latest time that any leader's clock showed when it reported.
+    pub time_ms: i64,
+    /// A random number.
+    pub id: u64,
+    /// `millrace backup now` has asked for it.
+    pub is_requested: bool,
+}
+
+impl ManifestName {
+    fn parse(text: &str) -> Option<ManifestName> {
+        let mut fields = text.split('-');
+        let name = ManifestName {
+            sequence: fields.next()?.parse().ok()?,
+            time_ms: fields.next()?.parse().ok()?,
+            id: u64::from_str_radix(fields.next()?, 16).ok()?,
+            is_requested: text.ends_with(REQUESTED),
+        };
+        (name.to_string() == text).then_some(name)
+    }
+
+    /// The manifest's directory; a store deletes only directories.
+    pub fn dir(&self, layout: Layout<'_>) -> String {
+        format!("{}/{self}", layout.manifests())
+    }
+
+    /// The manifest's key.
+    pub fn key(&self, layout: Layout<'_>) -> String {
+        format!("{}/{OBJECT}", self.dir(layout))
+    }
+}
+
+impl fmt::Display for ManifestName {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let suffix = if self.is_requested { REQUESTED } else { "" };
+        write!(f, "{:020}-{}-{:016x}{suffix}", self.sequence, self.time_ms, self.id)
+    }
+}
+
+/// The manifests in a store.
+#[derive(Clone, Debug, Default)]
+pub struct ManifestListing {
+    /// Oldest first.
+    names: Vec<ManifestName>,
+    /// The last manifest before the latest takeover, which has a marker.
+    taken_over: Option<ManifestName>,
+}
+
+impl ManifestListing {
+    /// Parses the objects below [`Layout::manifests`].
+    pub fn parse(objects: &[(String, u64)]) -> ManifestListing {
+        let keys = || objects.iter().filter_map(|(key, _)| key.split_once('/'));
+        let manifests = keys().filter(|(_, object)| *object == OBJECT);
+        let mut names = Vec::from_iter(manifests.filter_map(|(dir, _)| ManifestName::parse(dir)));
+        names.sort_unstable();
+        let marked = keys().filter_map(|(dir, _)| ManifestName::parse(Layout::kept_by(dir)?));
+        ManifestListing { names, taken_over: marked.max() }
+    }
+
+    /// The manifests of the history that wrote the newest one, oldest first. Another history had other
+    /// records at the same offsets.
+    pub fn names(&self) -> &[ManifestName] {
+        let own = &self.names[self.names.partition_point(|it| Some(*it) <= self.taken_over)..];
+        if own.is_empty() { &self.names } else { own }
+    }
+
+    /// The sequence of the next manifest.
+    pub fn next_sequence(&self) -> u64 {
+        let greatest = self.names.last().copied().max(self.taken_over);
+        greatest.map_or(1, |it| it.sequence.saturating_add(1))
+    }
+
+    /// The manifests to delete. One stays if it was the newest at a round time, and the older it is,
+    /// the rounder that time must be. So their number grows with the logarithm of their age, and
+    /// however far the uploads lag, one of them is not much older.
+    pub fn obsolete(&self, now_ms: i64) -> Vec<ManifestName> {
+        let expired_request =
+            self.names.iter().rev().filter(|it| it.is_requested).nth(REQUESTED_MAX);
+        let stays = |name: &ManifestName, next: &ManifestName| {
+            let age_ms = now_ms.saturating_sub(next.time_ms);
+            let shift = (age_ms / DENSITY).max(1).ilog2();
+            age_ms < AGE_MS_MIN
+                || age_ms < AGE_MS_MAX && name.time_ms >> shift != next.time_ms >> shift
+                || name.is_requested && Some(name) > expired_request
+        };
+        self.names
+            .windows(2)
+            .filter(|pair| !stays(&pair[0], &pair[1]))
+            .map(|pair| pair[0])
+            .collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn name(sequence: u64, time_ms: i64) -> ManifestName {
+        ManifestName { sequence, time_ms, id: 0, is_requested: false }
+    }
+
+    #[test]
+    fn a_day_of_manifests_is_thinned_in_proportion_to_their_age() {
+        let (mut listing, day_ms) = (ManifestListing::default(), 86_400_000);
+        for now_ms in (0..=day_ms).step_by(5_000) {
+            let is_requested = now_ms == 10_000;
+            listing
+                .names
+                .push(ManifestName { is_requested, ..name(listing.next_sequence(), now_ms) });
+            let obsolete = listing.obsolete(now_ms);
+            listing.names.retain(|it| !obsolete.contains(it));
+        }
+        assert!(listing.names.len() < 120, "{}", listing.names.len());
+        for pair in listing.names.windows(2) {
+            let gap_ms = pair[1].time_ms - pair[0].time_ms;
+            assert!(gap_ms <= (day_ms - pair[0].time_ms) / DENSITY + 5_000, "{pair:?}");
+        }
+        let obsolete = listing.obsolete(day_ms + AGE_MS_MAX);
+        let left = listing.names.iter().filter(|it| !obsolete.contains(it)).map(|it| it.time_ms);
+        assert_eq!(Vec::from_iter(left), [10_000, day_ms], "the requested and the newest");
+    }
+
+    #[test]
+    fn the_first_manifest_after_a_takeover_hides_the_earlier_ones() {
+        let (other, own) = (name(9, 7), name(10, 5));
+        let keys = [
+            format!("{other}/manifest"),
+            format!("{other}.kept/exists"),
+            format!("{own}/manifest#1"),
+            format!("{own}/manifest"),
+        ];
+        let objects = keys.map(|key| (key, 0));
+        assert_eq!(ManifestListing::parse(&objects[..3]).names(), [other]);
+        assert_eq!(ManifestListing::parse(&objects).names(), [own]);
+        assert_eq!(ManifestListing::parse(&objects[1..2]).next_sequence(), 10);
+    }
+}
