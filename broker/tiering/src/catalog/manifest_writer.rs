@@ -11,7 +11,7 @@ use std::time::Duration;
 use metadata::{Image, PartitionId};
 use remote_log::{Manifest, ManifestName, ManifestPartition, encode_object};
 use runtime::sync::Semaphore;
-use runtime::task::compute_urgent;
+use runtime::task::compute;
 
 use super::census::{Census, Reports};
 use super::contents;
@@ -86,9 +86,8 @@ impl ManifestWriter {
             let is_due = reusable.is_none() || manifest != *previous;
             Ok((entries, is_due.then(|| (encode_object(&manifest), Arc::new(manifest)))))
         };
-        // A busy node must not starve its backup, and a shutdown waits only briefly.
         let ((entries, new), layout, mut newest) =
-            (compute_urgent(build).await?, bucket.layout(), reusable);
+            (compute(build).await?, bucket.layout(), reusable);
         if let Some((bytes, manifest)) = new {
             let (sequence, id) = (listing.next_sequence(), runtime::random::u64());
             let name = *newest.insert(ManifestName { sequence, time_ms, id, is_requested });
