@@ -228,6 +228,8 @@ fn a_corrupt_batch_hides_the_outcome_of_other_batches_only_if_it_may_be_a_marker
                 offset == corrupt || (is_marker && (offset..=marker).contains(&corrupt))
             };
             stopped.check(&format!("batch {corrupt}"), false, is_unknown).await;
+            let unrepairable = stopped.writer.log.unrepairable_segments().await.unwrap();
+            assert_eq!(unrepairable, [], "no other replica was asked");
         }
     });
 }

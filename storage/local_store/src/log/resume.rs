@@ -44,7 +44,7 @@ impl Log {
     /// Those of [`Log::read`], except corruption; or the mark cannot be written.
     pub fn resume_point(&self, offset: i64) -> LocalBoxFuture<'_, Result<ResumePoint, LogError>> {
         Box::pin(async move {
-            let point = self.find_resume_point(offset).await?;
+            let point = self.find_resume_point(offset, Corruption::Everywhere).await?;
             let segments = self.segments_with(Corruption::Everywhere);
             if let Some(corrupt) = segments.iter().rfind(|it| it.contains(&offset)) {
                 self.mark_unrepairable(corrupt.start).await?;
@@ -53,8 +53,12 @@ impl Log {
         })
     }
 
-    /// Like [`Log::resume_point`], but notes the corruption only in memory.
-    pub(super) async fn find_resume_point(&self, offset: i64) -> Result<ResumePoint, LogError> {
+    /// Like [`Log::resume_point`], but notes the corruption only in memory, as `known`.
+    pub(super) async fn find_resume_point(
+        &self,
+        offset: i64,
+        known: Corruption,
+    ) -> Result<ResumePoint, LogError> {
         loop {
             let generation = self.generation().await?;
             if offset >= self.end_offset() || self.first_header(offset).await?.is_some() {
@@ -66,7 +70,7 @@ impl Log {
                 found => found,
             };
             if self.inner.borrow().segments.generation() == generation {
-                self.note_corruption(place.base_offset, Corruption::Everywhere);
+                self.note_corruption(place.base_offset, known);
                 return found;
             }
         }

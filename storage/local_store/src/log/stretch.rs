@@ -6,6 +6,7 @@ use bytes::Bytes;
 use record::BatchHeader;
 
 use super::error::LogError;
+use super::known_corruption::Corruption;
 use super::partition_log::Log;
 use super::read::ReadRequest;
 
@@ -38,7 +39,7 @@ impl Stretch {
             Err(error) if error.is_corruption() => error,
             read => return read,
         };
-        let resume = log.find_resume_point(offset).await?;
+        let resume = log.find_resume_point(offset, Corruption::Found).await?;
         if resume.offset <= offset {
             return read_batches(log, offset, resume.read_offset).await;
         }
