@@ -108,7 +108,7 @@ impl TimestampSearch {
 
     /// Polls the cache until the entry is loaded. Gives up while the store fails, or a request
     /// for many partitions would wait for a timeout in each.
-    async fn wait_for<T>(&self, poll: impl Fn() -> Result<T, Miss>) -> Result<T, Miss> {
+    pub async fn wait_for<T>(&self, poll: impl Fn() -> Result<T, Miss>) -> Result<T, Miss> {
         loop {
             match poll() {
                 Err(Miss::Pending) if !self.store.health.has_just_failed(RETRY_AFTER) => {

@@ -7,7 +7,9 @@
 //! A read stops before lost records and, with `read_committed`, before the batches of a transaction
 //! whose marker is lost. Only a read that begins at them fails.
 
+use std::ops::Range;
 use std::rc::Rc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use context::ShardContext;
@@ -19,6 +21,7 @@ use replica::{
     ColdReader, FoundOffset, LookupError, Partition, Partitions, Read, ReadBudget, ReadError,
     ReadLimits, ReadPart, StoredRead, diverging, empty_read,
 };
+use runtime::time::timeout;
 
 use crate::cache::{Miss, Need};
 use crate::loader::{LoadedIndex, Loader};
@@ -27,6 +30,8 @@ use crate::state::RemoteState;
 
 /// A smaller fraction of a block is copied, so that a response does not keep the block in memory.
 const SHARED_FRACTION_MIN: usize = 8;
+/// How long retention waits for an index before it continues with other segments.
+const INDEX_WAIT_MAX: Duration = Duration::from_secs(5);
 
 /// The [`ColdReader`] of a shard.
 pub(crate) struct RemoteReader {
@@ -115,6 +120,29 @@ impl ColdReader for RemoteReader {
         }
         partition.load.count_out(read.bytes);
         Ok(read)
+    }
+
+    fn has_all(
+        self: Rc<Self>,
+        partition: &Partition,
+        mut offsets: Range<i64>,
+    ) -> LocalBoxFuture<'_, Option<bool>> {
+        Box::pin(async move {
+            while !offsets.is_empty() {
+                let found =
+                    partition.state().remote().and_then(|it| it.find(offsets.start)).copied();
+                let Some(segment) = found else { return Some(false) };
+                let load = || self.loader.index(partition.id, &segment, Need::Awaited);
+                let overlaps = |it: Range<i64>| it.start < offsets.end && offsets.start < it.end;
+                match timeout(INDEX_WAIT_MAX, self.search.wait_for(load)).await.ok()? {
+                    Ok(index) if !index.lost().any(overlaps) => {}
+                    Ok(_) | Err(Miss::Corrupt | Miss::Missing) => return Some(false),
+                    Err(Miss::Pending | Miss::Failed) => return None,
+                }
+                offsets.start = segment.name.end_offset;
+            }
+            Some(true)
+        })
     }
 
     fn find_timestamp(

@@ -39,7 +39,7 @@ impl Upkeep {
         let ReplicaShard {
             shard, images, partitions, membership, wal, log_store, maintenance, backlog, disk,
             observers, flusher, checkpointer, log_start, producers, segment_errors, reader,
-            read_fallback, logs, reassigned, ..
+            read_fallback, cold_reader, logs, reassigned, ..
         } = &*cluster.replicas;
         let (peers, router) = (&cluster.peers, &shard.router);
         let log_start_peers = LogStartPeers::new(images, partitions, peers);
@@ -47,8 +47,8 @@ impl Upkeep {
             shard, disk; allocated: Default::default(), wake: Default::default()));
         let retention = Rc::new(part!(Retention:
             shard, images, partitions, wal, log_store, maintenance, backlog, disk, observers,
-            checkpointer, log_start, producers, segment_errors, log_start_peers, ballast;
-            queue: Default::default()));
+            checkpointer, log_start, producers, segment_errors, log_start_peers, ballast,
+            cold_reader; queue: Default::default()));
         let buffer = router.register(part!(CleanerBuffer:
             shard, images; grants: Default::default()));
         let compaction_peers = CompactionPeers::new(partitions, peers);

@@ -19,8 +19,8 @@ use local_store::log::{LogError, LogStore};
 use local_store::wal::Wal;
 use metadata::{FormatVersion, PartitionId};
 use replica::{
-    Backlog, Checkpointer, DiskState, LogStartProposer, Maintenance, Observers, Obsolete,
-    OnlineLog, Partition, Partitions, ProducerLimiter, ReplicaObserver, SegmentErrors,
+    Backlog, Checkpointer, ColdReader, DiskState, Hook, LogStartProposer, Maintenance, Observers,
+    Obsolete, OnlineLog, Partition, Partitions, ProducerLimiter, ReplicaObserver, SegmentErrors,
     pause_between_passes,
 };
 use runtime::Mutant;
@@ -62,6 +62,7 @@ pub(crate) struct Retention {
     pub segment_errors: Rc<SegmentErrors>,
     pub log_start_peers: Rc<LogStartPeers>,
     pub ballast: Rc<Ballast>,
+    pub cold_reader: Hook<dyn ColdReader>,
     pub queue: RetentionQueue,
 }
 
@@ -226,7 +227,7 @@ impl Retention {
     /// Returns whether more segments can be deleted after the next checkpoint.
     async fn retain(&self, partition: &Rc<Partition>) -> bool {
         let Ok(log) = OnlineLog::of(partition) else { return false };
-        let retained = log.delete_obsolete_segments().await;
+        let retained = log.delete_obsolete_segments(self.cold_reader.get()).await;
         self.segment_errors.repair_if_corrupt(partition);
         let lock = self.maintenance.lock().await;
         let mut waits = false;

@@ -27,6 +27,7 @@ use local_store::log::{
 };
 use metadata::{FormatVersion, Image, PartitionId};
 use runtime::Mutant;
+use runtime::fs::{File, OpenOptions};
 use runtime::task::Class;
 use runtime::time::sleep;
 
@@ -331,12 +332,19 @@ async fn disposal_of(partition: &Partition, may_be_ahead: bool) -> RenameReason 
         tracing::debug!(%error, "failed to check a removed replica for missing segments");
     }
     let marked = marked_segments_in(&log.dir()).await;
-    if marked.as_ref().is_ok_and(|marked| !marked.is_empty())
-        || !log.segments_with(Corruption::Everywhere).is_empty()
-    {
-        // A corrupt header may hide intact batches, also from the comparison with other replicas.
+    let is_marked = |base| marked.as_ref().is_ok_and(|marked| marked.contains(&base));
+    let has_no_mark = marked.as_ref().is_ok_and(Vec::is_empty);
+    if !has_no_mark {
+        // An empty segment tells the comparison where the last one ends. Without it the stray stays.
+        let end = log.dir().join(format!("{:020}.log", log.end_offset()));
+        if let Err(error) = File::open(&end, &OpenOptions::READ_WRITE_CREATE).await {
+            tracing::debug!(%error, "failed to record the end of a removed replica");
+        }
+    }
+    if log.segments_with(Corruption::Everywhere).iter().any(|it| !is_marked(it.start)) {
+        // Without the mark, the comparison would miss the batches that a corrupt header hides.
         RenameReason::Stray
-    } else if may_be_ahead || marked.is_err() || log.first_known_hole().is_some() {
+    } else if may_be_ahead || !has_no_mark || log.first_known_hole().is_some() {
         RenameReason::UnconfirmedStray
     } else {
         RenameReason::Deletion(Proof::Unassigned)

@@ -21,6 +21,7 @@ use crate::handles::maintenance::MaintenanceLock;
 use crate::jobs::steps::{LogRelocation, LogRepair, LogScrub};
 use crate::partitions::partition::Partition;
 use crate::partitions::proof::Expired;
+use crate::read::cold_reader::ColdReader;
 
 /// The result of an operation of a handle. It is boxed, so that callers do not compile it again.
 pub type Operation<'a, T> = LocalBoxFuture<'a, Result<T, LogError>>;
@@ -128,8 +129,11 @@ impl OnlineLog {
 
     /// Deletes the segments before the checkpointed log start offset. A corrupt one that is released
     /// to the cold log, which lacks some of its records, is first copied to a stray. It stays in the
-    /// log while there is no space for that copy.
-    pub fn delete_obsolete_segments(&self) -> Operation<'_, Retained> {
+    /// log while there is no space for that copy, or the cold log cannot be read.
+    pub fn delete_obsolete_segments(
+        &self,
+        cold: Option<Rc<dyn ColdReader>>,
+    ) -> Operation<'_, Retained> {
         self.run(async move {
             let (log, now_ms) = (&self.partition.log, wall_clock_ms());
             let state = || self.partition.state();
@@ -138,11 +142,23 @@ impl OnlineLog {
             if !released.is_empty() {
                 for offsets in log.unrepairable_segments().await? {
                     let first = offsets.start.max(released.start);
-                    if first < offsets.end.min(released.end) {
-                        match self.keep_segments(first..first + 1).await {
+                    let end = offsets.end.min(released.end);
+                    let is_redundant = match cold.clone() {
+                        Some(cold) => cold.has_all(&self.partition, first..end).await,
+                        None => Some(first >= end),
+                    };
+                    match is_redundant {
+                        Some(true) => {}
+                        Some(false) => match self.keep_segments(first..first + 1).await {
                             Err(error) if error.is_disk_full() => uncopied.push(offsets.start),
                             copied => copied?,
-                        }
+                        },
+                        None => uncopied.push(offsets.start),
+                    }
+                    // A release during the wait is not checked yet, and schedules another call.
+                    if state().log_start_offset() > released.end {
+                        let log_start_offset = log.log_start_offset();
+                        return Ok(Retained { log_start_offset, ..Retained::default() });
                     }
                 }
             }

@@ -3,6 +3,7 @@
 //! Lives on: the shard that owns the partition. It is called only for a partition with records in
 //! its cold log, or after a local read has failed.
 
+use std::ops::Range;
 use std::rc::Rc;
 
 use futures_util::future::LocalBoxFuture;
@@ -26,6 +27,13 @@ pub trait ColdReader {
         limits: &ReadLimits,
         failed: ReadError,
     ) -> Result<Read, ReadError>;
+
+    /// Whether the cold log has every record of these offsets; `None` while it cannot be read.
+    fn has_all(
+        self: Rc<Self>,
+        partition: &Partition,
+        offsets: Range<i64>,
+    ) -> LocalBoxFuture<'_, Option<bool>>;
 
     /// Completes the lookup of a timestamp that found `local` in the local log.
     fn find_timestamp(

@@ -5,8 +5,10 @@
 //! | `scan.rs` | finds them at a start, and on a drive that returns |
 //! | `list.rs` | lists and counts those that are kept, and deletes one on request |
 //! | `unconfirmed.rs` | compares a stray with the committed log, then deletes or keeps it |
+//! | `marked.rs` | looks for the offsets of its unrepairable segments on other nodes |
 
 mod list;
+mod marked;
 mod scan;
 mod unconfirmed;
 

@@ -9,7 +9,7 @@
 //! - If the partition has both and no hole between them, or has released them, the stray is
 //!   deleted.
 //! - If it has another batch in the place of one, or no replica can read some of the stray's
-//!   records, or it has an unrepairable segment, the stray stays for an operator.
+//!   records, the stray stays for an operator. `marked.rs` checks its unrepairable segments.
 //! - Until it has reached their offsets, the stray is listed like any other.
 //!
 //! Lives on: the metadata shard, one task. The names on the drives are the only durable state.
@@ -21,11 +21,11 @@ use std::path::{Path, PathBuf};
 use std::rc::Rc;
 use std::time::Duration;
 
-use cluster::{CHUNK_BYTES, CheckpointedEnds, Peers};
+use cluster::{CheckpointedEnds, Peers};
 use context::{Images, Router, ShardContext, Sharded};
 use local_store::log::{
     DirOwner, LogError, LogStore, PARTITION_METADATA, Proof, ReadRequest, RenameReason,
-    first_batch_in, last_batch_in, marked_segments_in, owner_of_dir,
+    first_batch_in, last_batch_in, owner_of_dir,
 };
 use metadata::{PartitionId, TopicId};
 use record::BatchHeader;
@@ -39,6 +39,7 @@ use runtime::sync::Notify;
 use runtime::task::yield_if_slice_used;
 use runtime::time::sleep;
 
+use super::marked::{MarkedOffsets, read_chunk, segments_in};
 use super::scan::partition_of;
 use crate::log_start_peers::{REPLICA_WAIT_MAX, log_start_of_peers};
 
@@ -47,7 +48,7 @@ const ROUND_INTERVAL: Duration = Duration::from_millis(500);
 
 /// What the committed log shows about records in a stray. Of several, the greatest counts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-enum Finding {
+pub(super) enum Finding {
     /// The partition has them, or has released them.
     Redundant,
     Unknown,
@@ -61,6 +62,12 @@ struct Sample {
     id: PartitionId,
     first: BatchHeader,
     last: BatchHeader,
+}
+
+/// What is kept of a stray between rounds.
+struct Contents {
+    sample: Option<Sample>,
+    marked: MarkedOffsets,
 }
 
 /// A listing of the drives that the task has yet to take.
@@ -91,13 +98,13 @@ impl UnconfirmedStrays {
     }
 
     pub async fn run_loop(self: Rc<Self>) {
-        let mut pending: BTreeMap<PathBuf, Option<Sample>> = BTreeMap::new();
+        let mut pending: BTreeMap<PathBuf, Option<Contents>> = BTreeMap::new();
         loop {
             if let Some(dirs) = self.listing.dirs.take() {
-                let known = std::mem::take(&mut pending);
+                let mut known = std::mem::take(&mut pending);
                 for dir in dirs {
-                    let sample = known.get(&dir).copied().flatten();
-                    pending.insert(dir, sample);
+                    let contents = known.remove(&dir).flatten();
+                    pending.insert(dir, contents);
                 }
             }
             if pending.is_empty() {
@@ -107,13 +114,13 @@ impl UnconfirmedStrays {
             // A directory may have been listed while its files were still being moved into it.
             let is_idle = |there: Rc<Self>| async move { !there.log_store.is_setting_aside() };
             if self.all_shards(is_idle).await {
-                for (dir, mut sample) in std::mem::take(&mut pending) {
-                    let resolved = self.resolve(&dir, &mut sample).await;
+                for (dir, mut contents) in std::mem::take(&mut pending) {
+                    let resolved = self.resolve(&dir, &mut contents).await;
                     if let Err(error) = &resolved {
                         tracing::debug!(%error, "failed to examine a stray directory; will retry");
                     }
                     if !matches!(resolved, Ok(true)) {
-                        pending.insert(dir, sample);
+                        pending.insert(dir, contents);
                     }
                     yield_if_slice_used().await;
                 }
@@ -126,15 +133,22 @@ impl UnconfirmedStrays {
     async fn resolve(
         self: &Rc<Self>,
         dir: &Path,
-        sample: &mut Option<Sample>,
+        contents: &mut Option<Contents>,
     ) -> Result<bool, LogError> {
-        if sample.is_none() {
-            *sample = read_sample(dir).await?;
-        }
-        let Ok(marked) = marked_segments_in(dir).await else { return Ok(false) };
+        let Contents { sample, marked } = match contents {
+            Some(known) => known,
+            None => {
+                let sample = read_sample(dir).await?;
+                let Ok(marked) = MarkedOffsets::of(dir).await else { return Ok(false) };
+                contents.insert(Contents { sample, marked })
+            }
+        };
         let finding = match *sample {
-            _ if !marked.is_empty() => Finding::Lost,
-            Some(sample) => self.examine(dir, sample).await,
+            Some(sample) => {
+                let of_marked = self.examine_marked(sample.id, marked).await;
+                of_marked.max(self.examine(dir, sample).await)
+            }
+            None if marked.first().is_some() => Finding::Lost,
             None => Finding::Redundant,
         };
         match finding {
@@ -148,6 +162,25 @@ impl UnconfirmedStrays {
             }
         }
         Ok(true)
+    }
+
+    async fn examine_marked(&self, id: PartitionId, marked: &mut MarkedOffsets) -> Finding {
+        let Some(first) = marked.first() else { return Finding::Redundant };
+        let log_start = log_start_of_peers(&self.peers, id).await;
+        let image = self.images.current();
+        let Some(topic) = image.topic_by_id(id.topic) else {
+            let is_deleted = is_deleted(&image, id.topic);
+            return if is_deleted { Finding::Redundant } else { Finding::Unknown };
+        };
+        // Other records may have taken the offsets of hidden batches, which cannot be compared.
+        let may_differ = image.unclean.has_affected(id.topic) || image.may_have_lost_topics();
+        match log_start {
+            _ if may_differ || !self.membership.has_other_replicas(id) => Finding::Lost,
+            None => Finding::Unknown,
+            // The upload may have skipped them.
+            Some(start) if start > first && topic.config.wants_cold_log() => Finding::Lost,
+            Some(start) => marked.search(&self.read_fallback, id, start).await,
+        }
     }
 
     async fn examine(self: &Rc<Self>, dir: &Path, sample: Sample) -> Finding {
@@ -206,18 +239,10 @@ impl UnconfirmedStrays {
             if self.peers.other_replicas(id).is_empty() {
                 return Finding::Unknown;
             }
-            let request = ReadRequest {
-                offset,
-                bytes_max: CHUNK_BYTES,
-                min_one_batch: true,
-                offset_end: i64::MAX,
-            };
-            match self.read_fallback.read(id, request, ReadError::Corrupt).await {
-                Ok(read) if read.next_offset > offset => offset = read.next_offset,
-                Err(ReadError::Corrupt) => return Finding::Lost,
-                Ok(_) | Err(_) => return Finding::Unknown,
+            match read_chunk(&self.read_fallback, id, offset).await {
+                Ok(next) => offset = next,
+                Err(finding) => return finding,
             }
-            runtime::task::yield_now().await;
         }
         Finding::Redundant
     }
@@ -308,16 +333,9 @@ async fn may_lack(log: &OnlineLog, offsets: Range<i64>) -> bool {
 
 /// The offsets for which a directory has placeholders.
 async fn placeholders_in(dir: &Path) -> std::io::Result<Vec<Range<i64>>> {
-    let (mut placeholders, mut end) = (Vec::new(), i64::MAX);
-    for file in fs::read_dir(dir).await?.iter().rev() {
-        if let Some(base) = file.name.strip_suffix(".log").and_then(|it| it.parse::<i64>().ok()) {
-            if (1..BATCH_OVERHEAD as u64).contains(&file.len) {
-                placeholders.push(base..end);
-            }
-            end = base;
-        }
-    }
-    Ok(placeholders)
+    let segments = segments_in(dir).await?.into_iter();
+    let placeholders = segments.filter(|(_, bytes)| (1..BATCH_OVERHEAD as u64).contains(bytes));
+    Ok(placeholders.map(|(offsets, _)| offsets).collect())
 }
 
 #[cfg(test)]

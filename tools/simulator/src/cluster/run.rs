@@ -226,6 +226,8 @@ fn start_clients(cluster: &Rc<Cluster>) -> Vec<Task<()>> {
 #[cfg(test)]
 mod cold_read_tests;
 #[cfg(test)]
+mod corruption_tests;
+#[cfg(test)]
 mod link_tests;
 #[cfg(test)]
 mod planned_work_tests;

@@ -18,4 +18,7 @@ pub use rollback::go_back_in_time;
 pub use store::Store;
 pub use workload::{EARLIEST_LOCAL, PROPERTIES, check, configs, disturb, is_tiered, may_corrupt};
 #[cfg(test)]
-pub use {contents::offset_of, store::Weather};
+pub use {
+    contents::{Contents, Isolation, offset_of},
+    store::Weather,
+};

@@ -1,0 +1,92 @@
+//! Decides whether the partition has the records of a stray's unrepairable segments after all, as
+//! when the only valid replica was down while they were marked.
+//!
+//! A corrupt header hides intact batches, and replicas forget corruption when they restart. Neither
+//! the stray's valid batches nor the replicas' reports are proof, so every offset from the name of
+//! a marked segment to that of the next segment is read from the other nodes.
+//!
+//! Lives on: the metadata shard, in the task of `unconfirmed.rs`.
+
+use std::ops::Range;
+use std::path::Path;
+
+use cluster::CHUNK_BYTES;
+use local_store::log::{ReadRequest, marked_segments_in};
+use metadata::PartitionId;
+use replica::{OtherSources, ReadError};
+use runtime::fs;
+
+use super::unconfirmed::Finding;
+
+/// The end of a directory's last segment, which no file name gives.
+const UNKNOWN_END: i64 = i64::MAX;
+
+/// The offsets of a stray's marked segments that no other node has supplied yet.
+pub(super) struct MarkedOffsets(Vec<Range<i64>>);
+
+impl MarkedOffsets {
+    pub async fn of(dir: &Path) -> std::io::Result<MarkedOffsets> {
+        let marked = marked_segments_in(dir).await?;
+        let segments = if marked.is_empty() { Vec::new() } else { segments_in(dir).await? };
+        let offsets = segments.into_iter().map(|(offsets, _)| offsets);
+        Ok(MarkedOffsets(offsets.filter(|it| marked.contains(&it.start)).collect()))
+    }
+
+    /// The lowest of them.
+    pub fn first(&self) -> Option<i64> {
+        self.0.last().map(|offsets| offsets.start)
+    }
+
+    /// Reads those from `log_start` on. After [`Finding::Unknown`], the next call continues.
+    pub async fn search(
+        &mut self,
+        peers: &OtherSources,
+        id: PartitionId,
+        log_start: i64,
+    ) -> Finding {
+        while let Some(offsets) = self.0.last_mut() {
+            let offset = offsets.start.max(log_start);
+            if offsets.end == UNKNOWN_END {
+                return Finding::Lost;
+            }
+            if offset >= offsets.end {
+                self.0.pop();
+                continue;
+            }
+            match read_chunk(peers, id, offset).await {
+                Ok(next) => offsets.start = next,
+                Err(finding) => return finding,
+            }
+        }
+        Finding::Redundant
+    }
+}
+
+/// Reads valid batches from any other node, and returns the offset after them.
+pub(super) async fn read_chunk(
+    peers: &OtherSources,
+    id: PartitionId,
+    offset: i64,
+) -> Result<i64, Finding> {
+    let request =
+        ReadRequest { offset, bytes_max: CHUNK_BYTES, min_one_batch: true, offset_end: i64::MAX };
+    let read = peers.read(id, request, ReadError::Corrupt).await;
+    runtime::task::yield_now().await;
+    match read {
+        Ok(read) if read.next_offset > offset => Ok(read.next_offset),
+        Err(ReadError::Corrupt) => Err(Finding::Lost),
+        Ok(_) | Err(_) => Err(Finding::Unknown),
+    }
+}
+
+/// The offsets and the size of each segment in a directory, last first.
+pub(super) async fn segments_in(dir: &Path) -> std::io::Result<Vec<(Range<i64>, u64)>> {
+    let (mut segments, mut end) = (Vec::new(), UNKNOWN_END);
+    for file in fs::read_dir(dir).await?.iter().rev() {
+        if let Some(base) = file.name.strip_suffix(".log").and_then(|it| it.parse::<i64>().ok()) {
+            segments.push((base..end, file.len));
+            end = base;
+        }
+    }
+    Ok(segments)
+}
