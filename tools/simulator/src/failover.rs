@@ -225,6 +225,24 @@ fn with_the_latency_tuning_ten_minutes_of_load_and_stalls_cause_no_election() {
 }
 
 #[test]
+fn with_the_latency_tuning_a_retransmission_between_two_nodes_causes_no_election() {
+    on_cluster(1, LATENCY, async |trio| {
+        let _producers = trio.produce_everywhere();
+        trio.settle().await;
+        let (leader, elections) = (trio.next_leader(None).await, trio.elections());
+        for round in 0..30 {
+            let (from, to) = (round % 3, (round + 1 + round % 2) % 3);
+            // Long enough to lose a heartbeat, which then blocks its connection for 200 ms.
+            trio.world.cut_one_way(&trio.nodes[from], &trio.nodes[to]);
+            sleep(Duration::from_millis(25)).await;
+            trio.world.heal_all();
+            sleep(Duration::from_millis(500)).await;
+        }
+        assert_eq!((trio.next_leader(None).await, trio.elections()), (leader, elections));
+    });
+}
+
+#[test]
 fn a_leader_is_elected_on_disks_whose_syncs_outlast_the_short_timeout() {
     on_cluster(1, LATENCY, async |trio| {
         let _producers = trio.produce_everywhere();
