@@ -105,8 +105,9 @@ impl OfflineAnnouncer {
                 self.peers.call_remote(peer, Announcement(offline.clone()), CALL_TIMEOUT)
             });
             let responses = join_all(calls).await;
-            let reached_all =
-                responses.iter().all(|it| matches!(it, Ok(_) | Err(CallError::Failed(_))));
+            // A fenced node is not called, and may return with an earlier set.
+            let reached_all = image.brokers().all(|(_, node)| !node.fenced)
+                && responses.iter().all(|it| matches!(it, Ok(_) | Err(CallError::Failed(_))));
             pause = if offline.is_empty() && reached_all { IDLE_INTERVAL } else { INTERVAL };
         }
     }

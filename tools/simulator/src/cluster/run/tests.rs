@@ -1,15 +1,16 @@
 //! Scripted scenarios on a simulated cluster.
 
 use super::{form, form_planned};
+use crate::batches::of_size;
 use crate::cluster::client::Client;
 use crate::cluster::extent_faults::{self, Scenario};
 use crate::cluster::lost_transactions::{self, Case};
 use crate::cluster::partition_view::PartitionView;
 use crate::cluster::plan::{Plan, Topic};
 use crate::cluster::produce::{Producer, repeat_last};
-use crate::cluster::{Cluster, Feature, Features, faults, reassign, voters};
+use crate::cluster::{Cluster, Feature, Features, bulk, faults, reassign, voters};
 use protocol::messages::{BrokerId, MetadataRequest};
-use runtime::sim::{Crash, World};
+use runtime::sim::{Crash, DiskOperation, FaultRule, World};
 use runtime::time::{sleep, timeout};
 use std::collections::BTreeSet;
 use std::rc::Rc;
@@ -136,6 +137,52 @@ fn healing_ends_the_elections_that_lost_segments_cause_with_the_latency_tuning()
     });
     raft_group::observer::observe(None);
     assert!(matches!(counts, (1.., 0)), "{counts:?}");
+}
+
+/// Waits until `node` reports exactly these replicas of `t-0` as offline.
+async fn wait_offline(client: &mut Client, node: usize, replicas: &[usize]) {
+    let at = ("t".to_owned(), 0);
+    loop {
+        if let Some(mut view) = PartitionView::from_node(client, node, &at).await {
+            view.offline.sort_unstable();
+            if view.offline == replicas {
+                return;
+            }
+        }
+        sleep(Duration::from_millis(50)).await;
+    }
+}
+
+/// Node 0 rebuilds a replica while node 2 is fenced. Returns whether node 2 soon learns of that.
+async fn rebuild_while_a_node_is_fenced(cluster: Rc<Cluster>) -> bool {
+    (0..3).for_each(|index| cluster.start(index));
+    let (mut client, at) = (Client::new(&cluster), ("t".to_owned(), 0));
+    let topic = Topic { partitions: 1, replication: 3 };
+    client.create_configured(&at.0, topic, Vec::new()).await.unwrap();
+    let (path, error) = ("/t-0/".to_owned(), std::io::ErrorKind::PermissionDenied);
+    let rule = FaultRule { path, operation: DiskOperation::Write, error, times: 1 };
+    cluster.nodes[0].with_disk(|disk| disk.faults_mut().permanent.push(rule));
+    bulk::write_batch(&mut client, &at, &of_size(100)).await;
+    wait_offline(&mut client, 2, &[0]).await;
+
+    cluster.nodes[2].pause();
+    wait_offline(&mut client, 0, &[0, 2]).await;
+    cluster.nodes[0].with_disk(|disk| disk.faults_mut().permanent.clear());
+    wait_offline(&mut client, 0, &[2]).await;
+    cluster.nodes[2].resume();
+    wait_offline(&mut client, 0, &[]).await;
+    timeout(Duration::from_secs(2), wait_offline(&mut client, 2, &[])).await.is_ok()
+}
+
+#[test]
+fn a_node_that_was_fenced_learns_which_replicas_came_online_meanwhile() {
+    let world = World::with_seed(1);
+    let plan = Plan::draw(&world, Features::default());
+    let plan = Plan { nodes: 3, voters: 3, loss: 0.0, checkpoint_ms: 200, ..plan };
+    let scenario = rebuild_while_a_node_is_fenced(form_planned(&world, plan).0);
+    let has_learned = world.run(async { timeout(Duration::from_secs(300), scenario).await.ok() });
+    raft_group::observer::observe(None);
+    assert_eq!(has_learned, Some(true));
 }
 
 /// Writes a batch on node 0, reassigns its partition to node 1, and resends the batch there. Each
