@@ -228,6 +228,8 @@ mod backup_tests;
 #[cfg(test)]
 mod cold_read_tests;
 #[cfg(test)]
+mod corruption_tests;
+#[cfg(test)]
 mod link_tests;
 #[cfg(test)]
 mod lost_pair_tests;
