@@ -126,3 +126,27 @@ fn a_corrupt_packed_frame_is_reported_even_if_the_next_write_lost_its_first_sect
         }
     });
 }
+
+#[test]
+fn a_replay_that_begins_within_a_page_ignores_a_torn_write_in_the_next() {
+    runtime::block_on(async {
+        let scratch = Scratch::new();
+        let (dir, crashed) = (scratch.path().join("wal"), scratch.path().join("crashed"));
+        let wal = Wal::create(&dir, options()).await.unwrap();
+        wal.pack_frames().await.unwrap();
+        seal(&wal, 1, 3_900);
+        let remnant = seal(&wal, 2, 10);
+        wal.write_queued().await.unwrap();
+        wal.settle().await.unwrap();
+        let mut image = take_image(&dir).await;
+        image.get_mut(FIRST_FILE).unwrap()[..512].fill(0);
+        put_image(&crashed, &image).await;
+        assert_eq!(recover_and_continue(&crashed, ReplayPoint::START).await, []);
+
+        let (_, reader) = read_all(&crashed, ReplayPoint::START).await.unwrap();
+        let wal = Wal::start(reader, options()).await.unwrap();
+        wal.settle().await.unwrap();
+        let from = wal.replay_point(WalPosition { offset: 256, ..remnant });
+        assert_eq!(read_all(&crashed, from).await.unwrap().0, [(91, 10)]);
+    });
+}

@@ -152,6 +152,12 @@ impl WalReader {
     /// order, because the first frame of a later epoch supersedes what a torn write has left.
     async fn next_in_file(&mut self) -> Result<(WalPosition, Place), WalError> {
         let (packed, aligned) = (self.next, self.next.aligned());
+        // A replay point names its frame, and no epoch may rule out a remnant in the next page yet.
+        if packed == self.from
+            && let place @ Place::Frame(..) = self.place_at(packed).await?
+        {
+            return Ok((packed, place));
+        }
         let place = self.place_at(aligned).await?;
         if packed == aligned
             || matches!(place, Place::Frame(..))
