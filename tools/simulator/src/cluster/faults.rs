@@ -68,7 +68,6 @@ pub async fn inject_faults(cluster: &Rc<Cluster>) {
         }
         drives::end_outage(cluster, outage).await;
         clear_faults(cluster);
-        cluster.world.set_network(cluster.plan.network());
         restart_stopped(cluster).await;
     }
 }
@@ -174,7 +173,7 @@ pub fn clear_faults(cluster: &Cluster) {
     }
     cluster.world.heal_all();
     cluster.cut_links.take();
-    cluster.world.set_network(cluster.plan.healed_network());
+    cluster.world.set_network(cluster.plan.network());
     for node in &cluster.nodes {
         node.with_disk(|disk| {
             sick_disks::restore(cluster, disk.faults_mut());

@@ -419,14 +419,7 @@ impl Plan {
         }
     }
 
-    /// The network conditions after healing. Every lost segment stalls its connection for 200 ms,
-    /// which is a cut for a node with the short election timeout, and no deadline holds during cuts.
-    pub fn healed_network(&self) -> NetworkFaults {
-        let loss = if self.has(Feature::LatencyTuning) { 0.0 } else { self.loss };
-        NetworkFaults { loss, ..self.network() }
-    }
-
-    /// The network conditions between faults.
+    /// The network conditions while no fault is active.
     pub fn network(&self) -> NetworkFaults {
         NetworkFaults { latency: self.latency.clone(), loss: self.loss, ..NetworkFaults::default() }
     }

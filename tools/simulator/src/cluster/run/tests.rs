@@ -8,7 +8,7 @@ use crate::cluster::lost_transactions::{self, Case};
 use crate::cluster::partition_view::PartitionView;
 use crate::cluster::plan::{Plan, Topic};
 use crate::cluster::produce::{Producer, repeat_last};
-use crate::cluster::{Cluster, Feature, Features, bulk, faults, reassign, voters};
+use crate::cluster::{Cluster, Feature, Features, bulk, reassign, voters};
 use protocol::messages::{BrokerId, MetadataRequest};
 use runtime::sim::{Crash, DiskOperation, FaultRule, World};
 use runtime::time::{sleep, timeout};
@@ -111,32 +111,6 @@ fn a_leader_that_is_fenced_for_one_broken_connection_is_replaced() {
 #[test]
 fn a_leader_with_the_slowest_disk_is_replaced() {
     assert_ends(slow_down_a_leader);
-}
-
-#[test]
-fn healing_ends_the_elections_that_lost_segments_cause_with_the_latency_tuning() {
-    const SHARE_SESSION: Duration = Duration::from_secs(45);
-    let world = World::with_seed(1);
-    let plan = Plan::draw(&world, Features::of(&[Feature::LatencyTuning]));
-    let (cluster, elections) =
-        form_planned(&world, Plan { nodes: 3, voters: 3, loss: 0.01, ..plan });
-    let counts = world.run(async move {
-        (0..3).for_each(|index| cluster.start(index));
-        let topic = Topic { partitions: 6, replication: 3 };
-        Client::new(&cluster).create_topic("t", topic).await.unwrap();
-        let count_elections = async || {
-            // Preferred leaders take over first.
-            sleep(SHARE_SESSION).await;
-            elections.take();
-            sleep(SHARE_SESSION).await;
-            elections.take()
-        };
-        let before = count_elections().await;
-        faults::heal(&cluster).await;
-        (before, count_elections().await)
-    });
-    raft_group::observer::observe(None);
-    assert!(matches!(counts, (1.., 0)), "{counts:?}");
 }
 
 /// Waits until `node` reports exactly these replicas of `t-0` as offline.
