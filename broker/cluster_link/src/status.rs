@@ -10,6 +10,7 @@ use runtime::task::yield_if_slice_used;
 use serde::{Deserialize, Serialize};
 
 use crate::admin::known_link;
+use crate::reversal::UNFINISHED_REVERSAL;
 use crate::settings::PUBLIC_KEYS;
 use crate::sync::call_syncer;
 use crate::{LinkError, LinkShard, progress};
@@ -108,12 +109,17 @@ pub fn status<'a>(
         let settings =
             link.settings.0.iter().filter(|(key, _)| PUBLIC_KEYS.contains(&key.as_str()));
         let silent = || vec!["the node that syncs the link did not respond".to_owned()];
+        let is_reversing = image.links.reversal_by(name).is_some();
+        let notices = match is_reversing {
+            true => vec![UNFINISHED_REVERSAL.to_owned()],
+            false => notices.unwrap_or_else(silent),
+        };
         Ok(LinkStatus {
             source_cluster_id: link.source_cluster_id.clone(),
             settings: settings.map(|(key, value)| (key.clone(), value.clone())).collect(),
             is_promoted: link.is_promoted,
-            is_reversing: image.links.reversal_by(name).is_some(),
-            notices: notices.unwrap_or_else(silent),
+            is_reversing,
+            notices,
             topics,
         })
     })

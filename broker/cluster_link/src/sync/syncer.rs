@@ -22,7 +22,6 @@ use super::topic_changes::{self, Wanted, commit, fail_mirrors, mirroring};
 use super::{Skipped, discover, sync_access, wanted_names};
 use crate::LinkShard;
 use crate::error::SourceError;
-use crate::reversal::UNFINISHED_REVERSAL;
 use crate::source::{Pool, Source, SourceTopic, SourceTopics, describe_configs, read_groups};
 
 /// A periodic round reads the configs of this many topics, and the next round those of others.
@@ -118,7 +117,6 @@ impl Syncer {
     async fn round(&self, shard: &LinkShard) -> bool {
         let _lock = self.lock.acquire(1).await;
         if shard.images.current().links.reversal_by(&self.name).is_some() {
-            self.notices.replace(vec![UNFINISHED_REVERSAL.to_owned()]);
             return true;
         }
         let began = Instant::now();

@@ -139,6 +139,7 @@ fn an_interrupted_reversal_survives_a_restart_and_can_be_cancelled_or_continued(
     old.transcript(&[
         "echo y | millrace produce orders !> read-only",
         "millrace link status => link back: reversing",
+        "millrace link status => the reversal is not finished",
         "millrace link promote back --allow-data-loss !> the reversal is not finished",
         "millrace link update back !> the reversal is not finished",
         &format!("{reverse} !> The topics stay read-only"),
