@@ -9,14 +9,13 @@ use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail, ensure};
-use client::{Client, ClientError, ErrorCode, Recovery};
+use client::{Client, ClientError, ErrorCode, Health, Recovery};
 use serde_json::Value;
 
 use super::plan::{cell, choices, count, may_lose_records, show, summarize};
-use super::survivor::Survivor;
+use super::survivor::{Survivor, identity};
 use crate::cluster::Polls;
 use crate::command::{Connect, Output};
-use crate::health_report::use_current_node;
 use crate::output::{json, list, note};
 use crate::progress;
 use crate::question::is_accepted;
@@ -91,13 +90,26 @@ fn first_plan(args: &Args) -> Result<(Option<Client>, Value)> {
     let mut client = args.connect.client().inspect_err(|_| {
         note("if the surviving nodes wait for a majority, name a running one with --data-dir");
     })?;
-    use_current_node(&mut client)?;
+    if let Some(dir) = &args.data_dir {
+        check_cluster(client.cluster_id()?, identity(dir, "cluster.id"))?;
+    }
+    // No warning of staleness is due: without a leader, the plan comes from all survivors.
+    Health::of(&mut client).use_current_node()?;
     let mut plan = request(&mut client, &args.planning())?;
     if let Some(fields) = plan.as_object_mut().filter(|it| it.contains_key("quorum")) {
         // It is for clients that cannot rebuild a quorum.
         fields.remove("error");
     }
     Ok((Some(client), accepted(plan)?))
+}
+
+/// The same node ids mean other nodes in another cluster.
+fn check_cluster(connected: Option<String>, of_data_dir: Option<String>) -> Result<()> {
+    ensure!(
+        connected == of_data_dir,
+        "--bootstrap or the profile names another cluster than --data-dir; correct one of them"
+    );
+    Ok(())
 }
 
 fn confirm(args: &Args, is_permitted: bool) -> Result<()> {
@@ -116,6 +128,10 @@ fn confirm(args: &Args, is_permitted: bool) -> Result<()> {
 fn rebuild_quorum(args: &Args, shown: &Value) -> Result<()> {
     let quorum = &shown["quorum"];
     let survivor = Survivor::find(quorum, args.data_dir.as_deref(), &args.lost_nodes)?;
+    // Survivors that have restarted serve no client yet; `rejoin` checks then.
+    if let Some(connected) = args.connect.client().ok().and_then(|mut it| it.cluster_id().ok()) {
+        check_cluster(connected, Some(cell(&quorum["cluster_id"])))?;
+    }
     confirm(args, args.allow_data_loss)?;
     let (plan, token) = survivor.plan()?.context(CHANGED)?;
     ensure!(choices(&plan) == choices(shown), CHANGED);
@@ -138,9 +154,9 @@ fn rejoin(args: &Args, cluster_id: &str) -> Result<(Client, Value)> {
     loop {
         let planned = match args.connect.client() {
             Ok(mut client) => {
-                let is_other =
-                    client.cluster_id().is_ok_and(|id| id.as_deref() != Some(cluster_id));
-                ensure!(!is_other, "--bootstrap names another cluster than --data-dir");
+                if let Ok(connected) = client.cluster_id() {
+                    check_cluster(connected, Some(cluster_id.to_owned()))?;
+                }
                 ask(&mut client, &args.planning()).map(|plan| (client, plan))
             }
             Err(error) => Err(error),

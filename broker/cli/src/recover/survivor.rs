@@ -31,8 +31,7 @@ impl<'a> Survivor<'a> {
     /// The `given` directory, or else one that the plan names, if it is that of a survivor.
     pub fn find(quorum: &Value, given: Option<&Path>, lost_nodes: &'a [i32]) -> Result<Self> {
         let survives = |dir: &&Path| {
-            let identity = fs::read_to_string(dir.join("meta.properties")).unwrap_or_default();
-            let has = |key, id| identity.lines().any(|line| line == format!("{key}={}", cell(id)));
+            let has = |key, id| identity(dir, key) == Some(cell(id));
             let mut survivors = quorum["survivors"].as_array().into_iter().flatten();
             has("cluster.id", &quorum["cluster_id"]) && survivors.any(|id| has("node.id", id))
         };
@@ -87,6 +86,12 @@ impl<'a> Survivor<'a> {
             );
         }
     }
+}
+
+/// A value of the directory's `meta.properties`.
+pub fn identity(dir: &Path, key: &str) -> Option<String> {
+    let text = fs::read_to_string(dir.join("meta.properties")).ok()?;
+    text.lines().find_map(|line| line.strip_prefix(key)?.strip_prefix('=')).map(str::to_owned)
 }
 
 /// Writes the whole file at once. The node must be able to read it even if root has written it.
