@@ -96,7 +96,8 @@ impl Check {
             Some(summary) => summary,
             None => health_of_older_node::summary(client, &probes, &stale_nodes)?,
         };
-        summary.problems.extend(probes.problem(&summary.nodes_down).into_iter().chain(problems));
+        let unreachable = probes.problem(&summary);
+        summary.problems.extend(unreachable.into_iter().chain(problems));
         Ok(Check { summary, warnings, probes })
     }
 
@@ -173,9 +174,16 @@ impl Probes {
     }
 
     /// The brokers that their peers reach, and this client does not.
-    fn problem(&self, nodes_down: &[i32]) -> Option<Finding> {
+    fn problem(&self, Summary { nodes_down, problems, .. }: &Summary) -> Option<Finding> {
         let nodes = self.unreachable.iter().filter(|node| !nodes_down.contains(node));
         let nodes = nodes.map(i32::to_string).collect();
+        let finding = Finding::listing("unreachable-nodes", "nodes that do not respond", nodes)?;
+        // A node that has restarted without a majority serves no client, whatever its address.
+        if let Some(cause) = problems.iter().find(|it| it.kind == "no-metadata-majority") {
+            let Finding { kind, message, affected, .. } = finding;
+            let message = format!("{message}; they run, and may only wait for the majority");
+            return Some(Finding { kind, message, affected, ..cause.clone() });
+        }
         let command = "millrace cluster nodes";
         let step = format!(
             "correct advertised.listeners or the network to those nodes; list their addresses with \
@@ -185,7 +193,7 @@ impl Probes {
             critical: true,
             next_step: Some(step),
             command: Some(command.to_owned()),
-            ..Finding::listing("unreachable-nodes", "nodes that do not respond", nodes)?
+            ..finding
         })
     }
 }

@@ -186,12 +186,21 @@ pub fn replace_voters(client: &mut Client, removed: &[i32]) -> Result<(Vec<i32>,
     let mut voters: Vec<i32> = client.voters()?.iter().map(|voter| voter.id).collect();
     let mut candidates = client.observers()?;
     candidates.retain(|it| !removed.contains(&it.id) && report.voter_candidates.contains(&it.id));
+    // The quorum can take a node in maintenance only once it has a majority without that node.
+    let InMaintenance(in_maintenance) = InMaintenance::fetch(client)?;
+    candidates.sort_by_key(|it| in_maintenance.contains(&it.id));
     let missing = report.voters_intended.saturating_sub(voters.len());
     // One more must not turn an odd number into an even one, which fails more easily.
     let mut added = missing.min(candidates.len());
     added -= usize::from(added > 0 && (voters.len() + added).is_multiple_of(2));
     for candidate in candidates.into_iter().take(added) {
-        client.add_voter(candidate)?;
+        match client.add_voter(candidate) {
+            Err(error) if error.code() == Some(ErrorCode::PolicyViolation) => {
+                note(&error.to_string());
+                break;
+            }
+            added => added?,
+        }
         voters.push(candidate.id);
         note(&format!(
             "node {} is now a metadata voter; if the nodes have controller.quorum.voters, list it \

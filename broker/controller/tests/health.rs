@@ -85,6 +85,23 @@ fn without_a_majority_a_fenced_node_that_responds_is_not_given_up() {
 }
 
 #[test]
+fn maintenance_leads_to_no_step_that_is_rejected_or_never_ends() {
+    let mut image = cluster(&[&[1]]);
+    begin_maintenance(&mut image, 2);
+    let found = problems(&image, Survey { has_majority: false, ..survey(&[2, 3]) });
+    assert_eq!(found[0].command.as_deref(), Some("millrace cluster recover --lost-nodes 2,3"));
+
+    let command = |spares: &[i32]| {
+        let state = |node| (node, NodeState { is_controller: true, ..NodeState::default() });
+        let responses = ids(spares).into_iter().map(state).collect();
+        let survey = Survey { voters: ids(&[1]), responses, ..survey(&[]) };
+        assess(&image, QuorumSize { voters: 1, intended: 3 }, survey).problems.remove(0).command
+    };
+    assert_eq!(command(&[2, 3]).unwrap(), "millrace cluster voter add 3");
+    assert_eq!(command(&[2]).unwrap(), "millrace cluster maintenance disable 2");
+}
+
+#[test]
 fn failed_files_on_a_live_node_lead_to_its_drives() {
     let mut image = cluster(&[&[1, 2, 3]]);
     image.offline.set(NodeId(3), [(FIRST, RaftGroupId(1))].into());

@@ -179,6 +179,26 @@ fn survivors_that_have_restarted_without_any_voter_are_recovered_once_all_of_the
 }
 
 #[test]
+fn a_survivor_in_maintenance_becomes_the_last_voter_of_a_rebuilt_quorum() {
+    let mut site = Site::start(3);
+    command_json(&site.all[0], &["cluster", "maintenance", "enable", "4"]);
+    site.nodes.drain(1..3).for_each(Node::kill);
+    succeeds(&site.recover("2,3", &["--allow-data-loss"]));
+    assert_eq!(members(&site.all[0]).0, BTreeSet::from([1, 4, 5]));
+}
+
+#[test]
+fn no_node_is_given_up_with_the_data_directory_of_another_cluster() {
+    let (mut site, other) = (Site::start(3), TempDir::new().expect("a directory"));
+    let _node = Node::start(other.path(), 1, &[]);
+    site.kill_4_and_5();
+    let dir = other.path().display().to_string();
+    let message = sentence(site.recover("4,5", &["--allow-data-loss", "--data-dir", &dir]));
+    assert!(message.contains("another cluster"), "{message}");
+    assert_eq!(brokers(&site.all[0]).len(), 5);
+}
+
+#[test]
 fn a_plan_that_can_lose_nothing_needs_no_flag() {
     let mut site = Site::start(3);
     site.create_on("degraded", &[4, 2, 3]);

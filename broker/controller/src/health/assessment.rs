@@ -48,9 +48,10 @@ pub fn assess(image: &Image, mut size: QuorumSize, survey: Survey) -> Report {
         warnings.extend(state.warnings.into_iter().map(name));
     }
     warnings.extend(intent::pending_classes(image));
-    let spare = candidates.iter().copied().find(|node| !survey.voters.contains(node));
+    let spares = candidates.iter().copied().filter(|node| !survey.voters.contains(node));
+    let spare = spares.min_by_key(|node| image.is_in_maintenance(*node));
     let of_cluster = [
-        intent::too_few_voters(size, spare),
+        intent::too_few_voters(image, size, spare),
         intent::too_few_replicas(image),
         intent::unknown_leader_racks(image),
     ];

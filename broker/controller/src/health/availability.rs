@@ -284,9 +284,10 @@ impl Availability {
             );
         }
         // A node in maintenance is meant to return, and one that is not fenced cannot be given up.
-        let is_early = self.has_majority && !down.is_subset(&self.fenced);
+        // Without a majority, neither state can change.
+        let is_early = !down.is_subset(&self.fenced) || !down.is_disjoint(&self.maintenance);
         let start = format!("start or reconnect {}", named(&down));
-        if is_early || !down.is_disjoint(&self.maintenance) {
+        if self.has_majority && is_early {
             return Step::wait_after(&start);
         }
         let lost = if down.len() == 1 { "it is" } else { "they are" };

@@ -8,7 +8,11 @@ use super::report::{Finding, Step, examples};
 use crate::QuorumSize;
 
 /// `spare` is a node that could become a voter.
-pub(super) fn too_few_voters(size: QuorumSize, spare: Option<NodeId>) -> Option<Finding> {
+pub(super) fn too_few_voters(
+    image: &Image,
+    size: QuorumSize,
+    spare: Option<NodeId>,
+) -> Option<Finding> {
     let QuorumSize { voters, intended } = size;
     let message = format!(
         "the metadata quorum has {voters} of {intended} voters, and tolerates {} failed voters \
@@ -17,6 +21,10 @@ pub(super) fn too_few_voters(size: QuorumSize, spare: Option<NodeId>) -> Option<
         intended / 2
     );
     let step = match spare {
+        Some(node) if image.is_in_maintenance(node) => Step::new(
+            format!("when the work on node {} is done, let it become a voter with", node.0),
+            format!("cluster maintenance disable {}", node.0),
+        ),
         Some(NodeId(node)) => Step::new("add a voter with", format!("cluster voter add {node}")),
         None => {
             Step::new("start a new node with the controller role, and repeat", "cluster health")

@@ -7,6 +7,7 @@ mod lost_objects;
 mod manifests;
 mod ownership;
 mod point_in_time;
+mod remains;
 mod restore;
 #[cfg(feature = "s3-tests")]
 mod s3;

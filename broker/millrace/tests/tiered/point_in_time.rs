@@ -15,7 +15,7 @@ use crate::node::segments::now_ms;
 use crate::node::{Node, eventually};
 use crate::share_groups::transactions::Producer;
 
-fn committed(node: &Node, topic: &str) -> Vec<i64> {
+pub fn committed(node: &Node, topic: &str) -> Vec<i64> {
     let mut client = node.client();
     let reader = client.isolated_reader(topic, None, Start::Beginning, Isolation::ReadCommitted);
     let (mut reader, mut offsets) = (reader.unwrap(), Vec::new());

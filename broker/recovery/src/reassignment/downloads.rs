@@ -137,6 +137,11 @@ impl ElectedReplica {
         self.parts.copier.writer.store_copied(&self.partition, &mut copied).await
     }
 
+    /// Appends a transaction marker, which is durable before the election ends.
+    pub fn append_marker(&self, batch: Vec<u8>) -> Result<(), CopyError> {
+        self.parts.salvager.append(&self.partition, batch).then_some(()).ok_or(CopyError::Paused)
+    }
+
     /// Restarts the local log at `start`. The replica must have no record that is still wanted.
     pub async fn skip_to(&mut self, start: i64) -> Result<(), CopyError> {
         self.check_frozen()?;

@@ -13,7 +13,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use cluster::{Peers, Stored, SurveyStore};
-use futures_util::future::try_join_all;
+use futures_util::future::{join_all, try_join_all};
 use local_store::log::LeaderEpochs;
 use metadata::PartitionId;
 use record::BatchHeader;
@@ -22,9 +22,10 @@ use remote_log::{Manifest, RemoteChange, RemoteSegment, SegmentName, StoreError}
 use replica::{Obsolete, Partition};
 use runtime::sync::Semaphore;
 use runtime::task::{self, Class};
-use runtime::time::{sleep, timeout, wall_clock_ms};
+use runtime::time::{Instant, sleep, timeout, wall_clock_ms};
 
 use super::chain::Chain;
+use super::markers::end_decided_transactions;
 use crate::bucket::Bucket;
 use crate::catalog::newest_manifest;
 use crate::state::change_remote;
@@ -32,12 +33,12 @@ use crate::store::Store;
 
 /// The partitions, or the indexes of one, that are read at a time.
 const REQUESTS_MAX: usize = 32;
-/// A plan takes a store that is slower than this for unreadable.
+/// A plan takes the remaining partitions for unreadable once failed reads have cost this much time.
 const FORECAST_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long one reading of the manifest serves the partitions of a recovery.
 const MANIFEST_LIFETIME: Duration = Duration::from_secs(5);
 
-fn failed(error: StoreError) -> CopyError {
+pub(super) fn failed(error: StoreError) -> CopyError {
     CopyError::Invalid(format!("cannot read the object store: {error}"))
 }
 
@@ -57,15 +58,24 @@ impl Downloader {
     }
 
     async fn forecast(&self, asked: &[(PartitionId, i64)]) -> Vec<Stored> {
-        let mut found = Vec::new();
+        let (mut found, mut wasted) = (Vec::new(), Duration::ZERO);
         for asked in asked.chunks(REQUESTS_MAX) {
             let reads = asked.iter().map(|&(id, end)| async move {
-                let remains = self.find(id).await?.filter(|it| it.extends(end, end == 0));
-                let stored = remains.map_or(Stored::Nothing, |it| Stored::Until(it.chain.end()));
-                Ok::<_, StoreError>(stored)
+                let Ok(Ok(remains)) = timeout(FORECAST_TIMEOUT, self.find(id)).await else {
+                    return Stored::Unreadable;
+                };
+                let remains = remains.filter(|it| it.extends(end, end == 0));
+                remains.map_or(Stored::Nothing, |it| Stored::Until(it.chain.end()))
             });
-            let Ok(Ok(read)) = timeout(FORECAST_TIMEOUT, try_join_all(reads)).await else { break };
+            let began = Instant::now();
+            let read = join_all(reads).await;
+            if read.contains(&Stored::Unreadable) {
+                wasted += began.elapsed();
+            }
             found.extend(read);
+            if wasted >= FORECAST_TIMEOUT {
+                break;
+            }
         }
         found.resize(asked.len(), Stored::Unreadable);
         found
@@ -133,6 +143,7 @@ impl Downloader {
                 "recovered records from the object store"
             );
         }
+        end_decided_transactions(&remains.bucket, &remains.chain, replica).await?;
         if is_new && !remains.chain.is_tiered {
             let end = replica.partition().state().high_watermark();
             replica.partition().delete_records(Obsolete::DeletedByPeer(remains.log_start.min(end)));

@@ -5,5 +5,6 @@
 
 mod chain;
 mod download;
+mod markers;
 
 pub(crate) use download::Downloader;
