@@ -55,6 +55,9 @@ pub enum Command {
     Purge {
         /// The deleted topic; a topic that exists under this name is not affected
         topic: String,
+        /// If several deleted topics had this name, purge them all
+        #[arg(long)]
+        all: bool,
         #[command(flatten)]
         connect: Connect,
     },
@@ -68,7 +71,7 @@ pub fn run(command: Command) -> Result<()> {
             let found = backup_points::fetch(&mut connect.client()?)?;
             backup_points::print(found, connect.output == Output::Json)
         }
-        Command::Purge { topic, connect } => purge(&connect, &topic),
+        Command::Purge { topic, all, connect } => purge(&connect, &topic, all),
     }
 }
 
@@ -213,10 +216,15 @@ fn now(connect: &Connect, selected: &[String], timeout: Duration) -> Result<()> 
     output::done(connect.output, &format!("{sentence}; {remark}"), &report)
 }
 
-fn purge(connect: &Connect, topic: &str) -> Result<()> {
+fn purge(connect: &Connect, topic: &str, all: bool) -> Result<()> {
     let mut client = connect.client()?;
-    if !backup_points::fetch(&mut client)?.deleted.iter().any(|it| it.topic == topic) {
-        bail!("the store has no deleted topic {topic}; see `millrace backup list`");
+    match backup_points::fetch(&mut client)?.deleted.iter().filter(|it| it.topic == topic).count() {
+        0 => bail!("the store has no deleted topic {topic}; see `millrace backup list`"),
+        count @ 2.. if !all => bail!(
+            "nothing was purged: {count} deleted topics had the name {topic}; see `millrace backup \
+             list`, and repeat with --all if you need none of them"
+        ),
+        _ => {}
     }
     connect.confirm(&format!("purge the backup of the deleted topic {topic}"))?;
     until(Instant::now() + PURGE_TIMEOUT, "the purge is not complete", || {

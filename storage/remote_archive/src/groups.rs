@@ -24,8 +24,10 @@ type Offsets = BTreeMap<(String, TopicId, i32), CatalogOffset>;
 pub struct RestoredOffset {
     /// The last offset that it committed in time, which may be after the restored records.
     pub latest: CatalogOffset,
-    /// The group skips no work from here. At most `latest`, and at most the restored end.
+    /// The group skips no restored input from here. At most `latest`, and at most the restored end.
     pub safe: CatalogOffset,
+    /// Records that it consumed after the restore point are deleted, so it cannot repeat that work.
+    pub lacks_input: bool,
 }
 
 /// The groups of a restore.
@@ -46,6 +48,7 @@ impl RestoredGroups {
     ) -> Result<RestoredGroups, ArchiveError> {
         let (newest, mut groups) = (archive.newest_groups()?, RestoredGroups::default());
         let (mut in_time, mut safe) = (None, Offsets::new());
+        let mut point = None;
         let names = archive.manifests.names.iter().rev();
         for &name in names.filter(|it| until.is_none_or(|until| until.includes(it.time_ms))) {
             let skip = |error| archive.skip("a restore point".to_owned(), error).map(|()| None);
@@ -54,6 +57,7 @@ impl RestoredGroups {
             let is_torn = until.is_some_and(|until| until.tears_by(name.time_ms));
             if !is_torn && is_restored(archive, &manifest, &newest, topics)? {
                 (groups.point_ms, safe) = (Some(name.time_ms), offsets(&manifest));
+                point = Some(manifest);
                 break;
             }
         }
@@ -77,10 +81,17 @@ impl RestoredGroups {
                 };
                 offsets.get(key).filter(|it| it.offset >= first).cloned().unwrap_or(start)
             };
+            let then = point.as_ref().and_then(|it| it.partition(*topic, *index));
+            let needed = safe.get(key).map(|it| it.offset).max(then.map(|it| it.start_offset));
+            let lacks_input = needed.unwrap_or(0) < first;
             let latest = valid_in(&in_time);
             let mut safe = std::cmp::min_by_key(latest.clone(), valid_in(&safe), |it| it.offset);
             safe.offset = safe.offset.min(partition.end_offset);
-            groups.offsets.entry(group.clone()).or_default().push(RestoredOffset { latest, safe });
+            groups.offsets.entry(group.clone()).or_default().push(RestoredOffset {
+                latest,
+                safe,
+                lacks_input,
+            });
         }
         Ok(groups)
     }

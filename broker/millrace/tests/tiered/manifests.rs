@@ -116,6 +116,7 @@ fn a_deleted_topic_is_restored_with_its_groups_until_it_is_purged_or_expires() {
     assert_eq!((read(&node.address), committed(&node, "job")), (Vec::from_iter(0..10), 4));
 
     write_and_back_up(&node, 10..12);
+    assert!(succeeds(&node, &["restore", &url, "--topic", "t"]).contains("already imported"));
     for (name, flags) in [("a", &["--topic", "t", "--deleted"][..]), ("b", &["--until", &before])] {
         assert_eq!(read(&restored(&site, name, flags).0.address), Vec::from_iter(0..10));
     }
@@ -150,6 +151,42 @@ fn a_restore_names_its_source_and_asks_if_two_clusters_have_the_topic() {
     succeeds(&own, &["cluster", "config", "set", "millrace.backup.deleted.retention.ms=3600000"]);
     own.client().delete_topic("t").unwrap();
     asks(&[]);
+    let (is_ok, output) = millrace(&own, &["restore", &url]);
+    assert!(!is_ok && output.contains("--cluster"), "{output}");
     succeeds(&own, &[&restore[..], &[&format!("--cluster={}", id(&own))]].concat());
     assert_eq!(read(&own.address), Vec::from_iter(0..12));
+    asks(&[]);
+}
+
+#[test]
+fn a_second_deleted_topic_neither_hides_the_first_nor_shares_its_purge() {
+    let mut site = Site::new();
+    site.settings.retain(|it| !it.starts_with("millrace.backup.deleted.retention.ms"));
+    let node = backed_up(&site).0;
+    for _ in 0..2 {
+        node.client().delete_topic("t").unwrap();
+        create(&node, "t", 1, &RARELY);
+        write_and_back_up(&node, 0..1);
+    }
+    let (is_ok, output) = millrace(&node, &["backup", "purge", "t"]);
+    assert!(!is_ok && output.contains("2 deleted topics"), "{output}");
+    let (_, output) = restored(&site, "last", &["--topic", "t", "--deleted"]);
+    let time = output.split(' ').skip_while(|word| *word != "--until").nth(1).unwrap();
+    let (first, _) = restored(&site, "first", &["--topic", "t", "--deleted", "--until", time]);
+    assert_eq!(read(&first.address), Vec::from_iter(0..10));
+    succeeds(&node, &["backup", "purge", "t", "--all"]);
+    assert_eq!(report(&node, &["backup", "list"])["deleted_topics"], json!([]));
+}
+
+#[test]
+fn a_group_is_named_if_the_input_that_it_must_repeat_is_deleted() {
+    let site = Site::new();
+    let (node, time) = backed_up(&site);
+    commit(&node, "job", 8);
+    succeeds(&node, &["topic", "trim", "t", "--before", "8"]);
+    succeeds(&node, &["backup", "now"]);
+    for (flags, is_named) in [(&["--until", &time][..], true), (&[], false)] {
+        let output = succeeds(&node, &[&["restore", &site.url(), "--verify"], flags].concat());
+        assert_eq!(output.contains("group job may skip input"), is_named, "{output}");
+    }
 }

@@ -10,7 +10,7 @@ use remote_archive::Archive;
 use remote_store::{SideStore, StoreOptions};
 use security::SealKey;
 
-use super::origin::{choose_cluster, deleted_topics, describe};
+use super::origin::{choose_cluster, deleted_topics, describe, revive_topics};
 use super::selection::Selection;
 use super::settings::Settings;
 use super::source::BucketSource;
@@ -63,7 +63,7 @@ fn restore(args: &RestoreArgs) -> Result<(), Box<dyn Error>> {
     let (options, key) = store_and_key(args)?;
     let store = Arc::new(SideStore::start(options, THREADS)?);
     let target = Some(&args.load).filter(|_| !args.verify && !args.list);
-    let archive = choose_cluster(&store, args.cluster.as_deref(), &args.selection, target)?;
+    let mut archive = choose_cluster(&store, args.cluster.as_deref(), &args.selection, target)?;
     cli::note(&format!("the source is {}", describe(&archive)));
     if args.list {
         return list(&archive, args.load.wants_json());
@@ -82,6 +82,9 @@ fn restore(args: &RestoreArgs) -> Result<(), Box<dyn Error>> {
     }
     if let Some(ms) = selection.until {
         cli::note(&format!("partitions end at {}", cli::show_time(ms)));
+    }
+    if !selection.unknown_segments {
+        revive_topics(&mut archive, &selection, target)?.iter().for_each(|line| cli::note(line));
     }
     let source = BucketSource::open(archive, &selection, settings)?;
     if let Some(ms) = source.point_ms {

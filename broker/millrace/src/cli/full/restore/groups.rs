@@ -51,7 +51,14 @@ pub(super) fn add_groups(
     }
     for (id, restored) in groups.offsets {
         let (mut offsets, mut beyond, mut unsafe_count) = (Vec::new(), 0, 0_i64);
-        for RestoredOffset { latest, safe } in restored {
+        let trimmed = restored.iter().filter(|it| it.lacks_input).count();
+        if trimmed > 0 && choice == Choice::Safe {
+            warn(format!(
+                "group {id} may skip input whose output is not restored: in {trimmed} partition(s), \
+                 records that it would have to read again are deleted"
+            ));
+        }
+        for RestoredOffset { latest, safe, .. } in restored {
             let topic = &topics[positions[&latest.topic]];
             // An offset after the restored records would make its group skip new ones.
             let end = topic.partitions[latest.index as usize].end;

@@ -1,15 +1,36 @@
 //! Chooses the cluster in the store, and among its topics of one name.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::error::Error;
 use std::sync::Arc;
 
 use remote_archive::{Archive, ArchiveError};
-use remote_log::{DeletedTopic, StoreError};
+use remote_log::{CatalogTopic, DeletedTopic, StoreError, TopicId};
 use remote_store::SideStore;
 
 use super::selection::Selection;
 use super::source::age;
+
+/// The cluster that is to be loaded.
+#[derive(Default)]
+struct Target {
+    id: Option<String>,
+    topics: BTreeMap<String, TopicId>,
+}
+
+impl Target {
+    fn fetch(args: Option<&cli::LoadArgs>) -> Result<Target, Box<dyn Error>> {
+        let Some(args) = args else { return Ok(Target::default()) };
+        let mut client = args.client().map_err(|error| format!("{error:#}"))?;
+        let topics = client.topics()?.into_iter().map(|it| (it.name, *it.id.as_bytes())).collect();
+        Ok(Target { id: client.cluster_id()?, topics })
+    }
+
+    /// Whether it has this very topic, and not only its name.
+    fn has(&self, topic: &CatalogTopic) -> bool {
+        self.topics.get(&topic.name) == Some(&topic.id)
+    }
+}
 
 /// The `wanted` cluster, or else the only one that can be meant. `target` is to be loaded.
 pub(super) fn choose_cluster(
@@ -29,13 +50,8 @@ pub(super) fn choose_cluster(
             Err(error) => unreadable = Some(error),
         }
     }
-    let (mut own_id, mut existing) = (None, BTreeSet::new());
-    if let Some(target) = target.filter(|_| wanted.is_none() && archives.len() > 1) {
-        let mut client = target.client().map_err(|error| format!("{error:#}"))?;
-        own_id = client.cluster_id()?;
-        existing.extend(client.topics()?.into_iter().map(|topic| topic.name));
-    }
-    let is_own = |archive: &Archive| Some(&archive.catalog.cluster_id) == own_id.as_ref();
+    let target = Target::fetch(target.filter(|_| wanted.is_none() && archives.len() > 1))?;
+    let is_own = |archive: &Archive| Some(&archive.catalog.cluster_id) == target.id.as_ref();
     let line = |it: &Archive| {
         let remark =
             if is_own(it) { "; this is the cluster that you are connected to" } else { "" };
@@ -47,7 +63,7 @@ pub(super) fn choose_cluster(
         // It may be the one that is meant.
         (None, Some(error)) => return Err(error.into()),
         (None, None) if archives.len() > 1 && !selection.unknown_segments => {
-            archives.retain(|it| may_be_meant(it, selection, is_own(it).then_some(&existing)));
+            archives.retain(|it| may_be_meant(it, selection, is_own(it).then_some(&target)));
         }
         (None, None) => {}
     }
@@ -58,19 +74,15 @@ pub(super) fn choose_cluster(
     }
 }
 
-/// `own_topics` are those of the target, if the archive is the target's. A topic cannot be restored
+/// `own` is the target, if the archive is the target's. A topic cannot be restored
 /// onto itself, so a restore resumes without a question after its target has begun to upload.
-fn may_be_meant(
-    archive: &Archive,
-    selection: &Selection,
-    own_topics: Option<&BTreeSet<String>>,
-) -> bool {
-    let exists = |name: &String| own_topics.is_some_and(|own| own.contains(name));
-    let has = |name: &String| {
-        let deleted = deleted_topics(archive).map(|it| &it.topic);
-        exists(name) || archive.catalog.topics.iter().chain(deleted).any(|it| it.name == *name)
-    };
-    let is_onto_itself = own_topics.is_some()
+fn may_be_meant(archive: &Archive, selection: &Selection, own: Option<&Target>) -> bool {
+    let exists = |name: &String| own.is_some_and(|own| own.topics.contains_key(name));
+    let stored =
+        || archive.catalog.topics.iter().chain(deleted_topics(archive).map(|it| &it.topic));
+    let has = |name: &String| exists(name) || stored().any(|it| it.name == *name);
+    let mut selected = stored().filter(|it| selection.includes(&it.name));
+    let is_onto_itself = own.is_some_and(|own| selected.all(|it| own.has(it)))
         && selection.suffix.is_none()
         && !selection.deleted
         && selection.topics.iter().all(exists);
@@ -92,7 +104,8 @@ pub(super) fn deleted_topics(archive: &Archive) -> impl Iterator<Item = &Deleted
 pub(super) fn revive_topics(
     archive: &mut Archive,
     selection: &Selection,
-) -> Result<Vec<String>, String> {
+    target: Option<&cli::LoadArgs>,
+) -> Result<Vec<String>, Box<dyn Error>> {
     let mut by_name = BTreeMap::<_, Vec<_>>::new();
     for it in deleted_topics(archive).filter(|it| selection.includes(&it.topic.name)) {
         by_name.entry(it.topic.name.clone()).or_default().push(it.clone());
@@ -102,13 +115,18 @@ pub(super) fn revive_topics(
     {
         return Err(format!(
             "the store has no deleted topic {name}; a deletion takes a few seconds to reach it"
-        ));
+        )
+        .into());
     }
+    // The target's own topic cannot be meant. It may be the copy that this restore is to resume.
+    let target =
+        Target::fetch(target.filter(|_| !by_name.is_empty() && selection.suffix.is_none()))?;
     let (topics, mut lines) = (&mut archive.catalog.topics, Vec::new());
     for (name, mut deleted) in by_name {
         deleted.sort_by_key(|it| it.deleted_ms);
         let is_named = selection.topics.contains(&name);
-        let is_wanted = selection.deleted || is_named && !topics.iter().any(|it| it.name == name);
+        let has_newer = topics.iter().any(|it| it.name == name && !target.has(it));
+        let is_wanted = selection.deleted || is_named && !has_newer;
         let in_time =
             deleted.iter().find(|it| selection.until.is_some_and(|ms| ms < it.deleted_ms));
         if let Some(chosen) = in_time.or(deleted.last().filter(|_| is_wanted)) {
@@ -118,6 +136,12 @@ pub(super) fn revive_topics(
                 "{name} is the topic that was deleted at {}",
                 cli::show_time(chosen.deleted_ms)
             ));
+            for earlier in deleted.iter().filter(|it| it.deleted_ms < chosen.deleted_ms) {
+                let time = cli::show_time(earlier.deleted_ms.saturating_sub(1));
+                lines.push(format!(
+                    "an earlier topic {name} was deleted too; --until {time} takes it"
+                ));
+            }
         } else if is_named {
             lines.push(format!(
                 "{name} is the newest topic of that name; --deleted takes the deleted one"

@@ -15,7 +15,6 @@ use remote_archive::{
 use remote_log::{CatalogTopic, TopicCatalog};
 
 use super::groups::{Choice, add_groups};
-use super::origin::revive_topics;
 use super::selection::Selection;
 use super::settings::Settings;
 
@@ -55,8 +54,6 @@ impl BucketSource {
         }
         if selection.unknown_segments {
             archive.read_unknown_segments().map_err(explain)?;
-        } else {
-            revive_topics(&mut archive, selection)?.iter().for_each(|line| cli::note(line));
         }
         let catalog = &archive.catalog;
         let is_known = |name: &&String| catalog.topics.iter().any(|topic| topic.name == **name);
