@@ -69,6 +69,11 @@ impl LoadArgs {
         Ok(Client::connect_with(&target.bootstrap, &target.security)?)
     }
 
+    /// Whether nothing is to be changed.
+    pub fn is_dry_run(&self) -> bool {
+        self.dry_run
+    }
+
     /// Whether the report is to be JSON.
     pub fn wants_json(&self) -> bool {
         self.connect.output == Output::Json

@@ -47,18 +47,27 @@ impl GivenUp {
     /// Reads the list; on the metadata shard, before the metadata group starts.
     ///
     /// # Errors
-    /// A message that names the file.
+    /// A message that names a file, if no drive has a readable one.
     pub async fn load(self: &Rc<Self>) -> Result<(), String> {
+        let (mut has_copy, mut failure) = (false, None);
         for path in self.paths() {
             // A drive that fails here goes offline by itself, and the others have the list too.
-            if fs::exists(&path).await.unwrap_or(false) {
-                let bytes = fs::read(&path).await.map_err(|error| error.to_string());
-                let stored = bytes.and_then(|bytes| decode(&bytes).map_err(|error| error.0));
-                self.reject(stored.map_err(|it| format!("cannot read {}: {it}", path.display()))?)
-                    .await;
+            if !fs::exists(&path).await.unwrap_or(false) {
+                continue;
+            }
+            let bytes = fs::read(&path).await.map_err(|error| error.to_string());
+            match bytes.and_then(|bytes| decode(&bytes).map_err(|error| error.0)) {
+                Ok(stored) => {
+                    self.reject(stored).await;
+                    has_copy = true;
+                }
+                Err(error) => {
+                    tracing::warn!(path = %path.display(), %error, "cannot read a list of given-up nodes");
+                    failure = Some(format!("cannot read {}: {error}", path.display()));
+                }
             }
         }
-        Ok(())
+        failure.filter(|_| !has_copy).map_or(Ok(()), Err)
     }
 
     /// Durably adds to the list; on the metadata shard.

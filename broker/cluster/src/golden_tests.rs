@@ -119,7 +119,7 @@ fn messages_and_calls_keep_their_numbers() {
          191=FindSchemaGuids 210=RemoteSegments 211=BegunEnd 212=WriteMarkersAt \
          213=ManifestGroups 214=ManifestPartitions \
          220=LinkProgress 221=LinkCommit \
-         222=LinkDrain 223=LinkNotices 224=LinkListing 225=LinkOffsets \
+         222=LinkDrain 223=LinkNotices 224=LinkListing 225=LinkOffsets 226=LinkOffsetRemoval \
          240=MeasureLoad 241=DescribeBalancer 270=LeaderChanges \
          281=NodeHealth 282=RelayHealth 283=Probe 284=RestartObstacle 285=DialBack"
     );

@@ -160,6 +160,8 @@ methods! {
     LinkListing = 224,
     /// The committed offsets of groups, which the reversal of a link compares.
     LinkOffsets = 225,
+    /// Removes the group offsets that the source of a reversed link lacks.
+    LinkOffsetRemoval = 226,
     /// A shard's traffic, for the balancer.
     MeasureLoad = 240,
     /// The balancer's state.

@@ -24,7 +24,7 @@ use runtime::time::{sleep, timeout};
 use crate::mirroring::Fetchers;
 use crate::progress::ProgressCall;
 use crate::promotion::DrainCall;
-use crate::reversal::{ListingCall, OffsetsCall};
+use crate::reversal::{ListingCall, OffsetsCall, RemovalCall};
 use crate::settings::Settings;
 use crate::source::Source;
 use crate::status::NoticesCall;
@@ -111,6 +111,7 @@ impl LinkShard {
         peers.register(&shard, NoticesCall::serve);
         peers.register(&shard, ListingCall::serve);
         peers.register(&shard, OffsetsCall::serve);
+        peers.register(&shard, RemovalCall::serve);
         shard
     }
 

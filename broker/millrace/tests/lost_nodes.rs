@@ -199,11 +199,16 @@ fn no_node_is_given_up_with_the_data_directory_of_another_cluster() {
 }
 
 #[test]
-fn a_plan_that_can_lose_nothing_needs_no_flag() {
+fn without_a_terminal_even_a_plan_that_loses_nothing_is_only_printed() {
     let mut site = Site::start(3);
     site.create_on("degraded", &[4, 2, 3]);
     site.kill_4_and_5();
-    succeeds(&site.recover("4,5", &[]));
+    let unconfirmed = site.recover("4,5", &[]);
+    assert!(String::from_utf8_lossy(&unconfirmed.stdout).contains("this plan loses no records"));
+    assert!(sentence(unconfirmed).contains("nothing was changed"));
+    assert_eq!(site.recover("4,5", &["-o", "json"]).status.code(), Some(1));
+    assert_eq!(brokers(&site.all[0]).len(), 5);
+    succeeds(&site.recover("4,5", &["--allow-data-loss"]));
     assert_eq!(BTreeSet::from_iter(site.replicas("degraded")), BTreeSet::from([1, 2, 3]));
 }
 
@@ -347,4 +352,20 @@ fn a_removed_node_that_is_recovered_alone_stops_no_member() {
     let _others = start_all(&site.all[1..3], &site.quorum);
     let _first = first.ready();
     assert_eq!(read(&site.all[0], "t"), (0..12).collect());
+}
+
+#[test]
+fn a_node_starts_while_one_drive_has_a_readable_list_of_given_up_nodes() {
+    let dir = TempDir::new().expect("a directory");
+    let (all, drives) = (places(dir.path(), &[1]), ["a", "b"].map(|it| dir.path().join(it)));
+    let dirs = format!("log.dirs={},{}", drives[0].display(), drives[1].display());
+    let command = || all[0].command(&voters(&all), &["--set", &dirs]);
+    assert!(Node::run(command()).stop().success());
+    let files = drives.map(|drive| drive.join(".millrace/given-up"));
+    std::fs::write(&files[0], [0xff]).unwrap();
+    let failed = command().stderr(std::process::Stdio::piped()).output().expect("the binary runs");
+    assert!(String::from_utf8_lossy(&failed.stderr).contains("given-up"));
+    assert!(!failed.status.success());
+    std::fs::write(&files[1], [0]).unwrap();
+    assert!(Node::run(command()).stop().success());
 }

@@ -32,7 +32,8 @@ fn follow_steps(asked: &Place) {
         // `eventually` does the waiting, within the test's own bound.
         if !command.starts_with("millrace cluster health") {
             let (mut succeeded, mut output) = run(asked, command);
-            if !succeeded && output.contains("--allow-data-loss") {
+            if command.starts_with("millrace cluster recover") {
+                assert!(!succeeded && output.contains("repeat with --allow-data-loss"), "{output}");
                 (succeeded, output) = run(asked, &format!("{command} --allow-data-loss"));
             }
             assert!(succeeded, "{command}: {output}");

@@ -5,11 +5,12 @@ use std::collections::BTreeSet;
 
 use cluster::unclean::{RecoveryError, recover, stranded};
 use cluster::{Choice, RecoveryPlan, Stored, Survivor, TransactionFate, regaining_partitions};
-use metadata::{Image, NodeId, PartitionId, Redundancy};
+use metadata::{FormatVersion, Image, NodeId, PartitionId, Redundancy};
 use protocol::ErrorCode;
 use protocol::messages::ElectLeadersResponse;
 use protocol::recovery::{Recovery, set_report};
 use runtime::task::compute;
+use runtime::time::wall_clock_ms;
 use serde_json::{Value, json};
 
 use crate::error_codes::KafkaCode;
@@ -53,13 +54,17 @@ async fn run(cluster: &Cluster<'_>, recovery: Recovery) -> Result<(ErrorCode, St
     }
     let surveyor = &cluster.shard().cluster.surveyor;
     let plan = surveyor.plan(&lost, recovery.recreates_empty).await.map_err(failure)?;
+    // Restore points after the elections lack the groups of a recreated coordinator.
+    let has_points =
+        image.remote_directory.is_some() && image.format_version() >= FormatVersion::V12;
+    let until_ms = has_points.then(wall_clock_ms);
     if recovery.executes {
         let elections = plan.elections.clone();
         let committed = cluster.change_metadata(move |image| recover(image, &lost, &elections));
         committed.await.map_err(|error| (error.code(), error.to_string()))?.map_err(failure)?;
     }
     let now = cluster.image();
-    Ok((ErrorCode::None, compute(move || report(&image, &now, &plan).to_string()).await))
+    Ok((ErrorCode::None, compute(move || report(&image, &now, &plan, until_ms).to_string()).await))
 }
 
 fn failure(error: RecoveryError) -> Failure {
@@ -79,7 +84,7 @@ fn failure(error: RecoveryError) -> Failure {
 }
 
 /// The plan, which was made for `image`, and the progress `now`.
-fn report(image: &Image, now: &Image, plan: &RecoveryPlan) -> Value {
+fn report(image: &Image, now: &Image, plan: &RecoveryPlan, until_ms: Option<i64>) -> Value {
     let name = |id: PartitionId| image.topic_by_id(id.topic).map_or("", |topic| &*topic.name);
     let elected: BTreeSet<PartitionId> = plan.elections.iter().map(|it| it.id).collect();
     let partition = |&Choice { id, from, survivor }: &Choice| {
@@ -90,10 +95,6 @@ fn report(image: &Image, now: &Image, plan: &RecoveryPlan) -> Value {
             row["store_end_offset"] = end.into();
         }
         row["outcome"] = match survivor {
-            _ if stored == Stored::Unreadable => {
-                row["store_is_unreadable"] = true.into();
-                "offline"
-            }
             Survivor::None if stored != Stored::Nothing => "continues",
             Survivor::Replica(node, survey) => {
                 // A node that has started since the loss has heard no leader of the group.
@@ -112,6 +113,9 @@ fn report(image: &Image, now: &Image, plan: &RecoveryPlan) -> Value {
             Survivor::None => "lost",
         }
         .into();
+        if stored == Stored::Unreadable {
+            (row["outcome"], row["store_is_unreadable"]) = ("offline".into(), true.into());
+        }
         row
     };
     let transaction = |fate: &TransactionFate| {
@@ -128,6 +132,7 @@ fn report(image: &Image, now: &Image, plan: &RecoveryPlan) -> Value {
     json!({
         "partitions": Vec::from_iter(plan.stranded.iter().map(partition)),
         "transactions": Vec::from_iter(plan.transactions.iter().map(transaction)),
+        "restore_until_ms": until_ms,
         "electing": now.unclean.running().len(),
         "regaining_replicas": regaining_partitions(now),
         "lacking_replicas": Redundancy::all_lacking(now).count(),

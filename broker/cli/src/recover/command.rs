@@ -12,8 +12,9 @@ use anyhow::{Context, Result, bail, ensure};
 use client::{Client, ClientError, ErrorCode, Health, Recovery};
 use serde_json::Value;
 
-use super::plan::{cell, choices, count, may_lose_records, show, summarize};
+use super::plan::{cell, choices, count, restore_advice, show, summarize};
 use super::survivor::{Survivor, identity};
+use super::without_store::{elect_survivors, plan_survivors};
 use crate::cluster::Polls;
 use crate::command::{Connect, Output};
 use crate::output::{json, list, note};
@@ -34,12 +35,15 @@ pub struct Args {
     /// Show the plan, and change nothing
     #[arg(long)]
     dry_run: bool,
-    /// Accept a plan that can lose records, without a question
+    /// Accept the plan without a question
     #[arg(long)]
     allow_data_loss: bool,
     /// Let partitions of which neither a replica nor an upload survives begin again, empty
     #[arg(long)]
     recreate_empty: bool,
+    /// Continue partitions from their surviving replicas even if the object store cannot be read
+    #[arg(long)]
+    without_store: bool,
     /// Return once the partitions serve, without waiting for their new replicas
     #[arg(long)]
     no_wait: bool,
@@ -51,19 +55,11 @@ pub struct Args {
     connect: Connect,
 }
 
-impl Args {
-    fn planning(&self) -> Recovery {
-        let lost_nodes = self.lost_nodes.clone();
-        Recovery { lost_nodes, executes: false, recreates_empty: self.recreate_empty }
-    }
-}
-
 pub fn run(args: &Args) -> Result<()> {
     let (client, plan) = first_plan(args)?;
-    let is_permitted = args.allow_data_loss || !may_lose_records(&plan);
     if args.connect.output != Output::Json {
         show(&plan, &list(&args.lost_nodes))?;
-    } else if args.dry_run || !is_permitted {
+    } else if args.dry_run || !args.allow_data_loss {
         json(&plan)?;
     }
     if args.dry_run {
@@ -72,10 +68,10 @@ pub fn run(args: &Args) -> Result<()> {
     let Some(mut client) = client.filter(|_| plan["quorum"].is_null()) else {
         return rebuild_quorum(args, &plan);
     };
-    confirm(args, is_permitted)?;
+    confirm(args)?;
     // A node may have returned while the question was open, and must then keep its vote.
     if !args.allow_data_loss {
-        ensure!(choices(&ask(&mut client, &args.planning())?) == choices(&plan), CHANGED);
+        ensure!(choices(&ask(&mut client, args, false)?) == choices(&plan), CHANGED);
     }
     execute(args, client, &plan)
 }
@@ -95,7 +91,7 @@ fn first_plan(args: &Args) -> Result<(Option<Client>, Value)> {
     }
     // No warning of staleness is due: without a leader, the plan comes from all survivors.
     Health::of(&mut client).use_current_node()?;
-    let mut plan = request(&mut client, &args.planning())?;
+    let mut plan = request(&mut client, args, false)?;
     if let Some(fields) = plan.as_object_mut().filter(|it| it.contains_key("quorum")) {
         // It is for clients that cannot rebuild a quorum.
         fields.remove("error");
@@ -112,14 +108,16 @@ fn check_cluster(connected: Option<String>, of_data_dir: Option<String>) -> Resu
     Ok(())
 }
 
-fn confirm(args: &Args, is_permitted: bool) -> Result<()> {
+fn confirm(args: &Args) -> Result<()> {
     let connect = &args.connect;
-    if !args.allow_data_loss && connect.output != Output::Json && stdin().is_terminal() {
-        if is_accepted(&format!("type yes to accept this plan for {}:", connect.cluster()?))? {
-            return Ok(());
-        }
-    } else if is_permitted {
+    if args.allow_data_loss {
         return connect.confirm(&format!("give up nodes {}", list(&args.lost_nodes)));
+    }
+    if connect.output != Output::Json
+        && stdin().is_terminal()
+        && is_accepted(&format!("type yes to accept this plan for {}:", connect.cluster()?))?
+    {
+        return Ok(());
     }
     bail!("nothing was changed; to accept this plan, repeat with --allow-data-loss")
 }
@@ -132,7 +130,7 @@ fn rebuild_quorum(args: &Args, shown: &Value) -> Result<()> {
     if let Some(connected) = args.connect.client().ok().and_then(|mut it| it.cluster_id().ok()) {
         check_cluster(connected, Some(cell(&quorum["cluster_id"])))?;
     }
-    confirm(args, args.allow_data_loss)?;
+    confirm(args)?;
     let (plan, token) = survivor.plan()?.context(CHANGED)?;
     ensure!(choices(&plan) == choices(shown), CHANGED);
     survivor.ask(&token)?.context(CHANGED)?;
@@ -157,7 +155,7 @@ fn rejoin(args: &Args, cluster_id: &str) -> Result<(Client, Value)> {
                 if let Ok(connected) = client.cluster_id() {
                     check_cluster(connected, Some(cluster_id.to_owned()))?;
                 }
-                ask(&mut client, &args.planning()).map(|plan| (client, plan))
+                ask(&mut client, args, false).map(|plan| (client, plan))
             }
             Err(error) => Err(error),
         };
@@ -171,17 +169,20 @@ fn rejoin(args: &Args, cluster_id: &str) -> Result<(Client, Value)> {
 }
 
 fn execute(args: &Args, mut client: Client, plan: &Value) -> Result<()> {
-    let (planning, output, nodes) = (args.planning(), args.connect.output, list(&args.lost_nodes));
+    let (output, nodes) = (args.connect.output, list(&args.lost_nodes));
     for voter in client.voters()?.into_iter().filter(|it| args.lost_nodes.contains(&it.id)) {
         client.remove_voter(voter)?;
     }
-    let mut report = ask(&mut client, &Recovery { executes: true, ..planning.clone() })?;
+    let mut report = ask(&mut client, args, true)?;
     if output != Output::Json && choices(&report) != choices(plan) {
         note("the cluster has changed since that plan; this one was executed:");
         show(&report, &nodes)?;
     }
+    // Before any waiting: a repeated command no longer knows where the partitions ended.
+    restore_advice(&report).inspect(|advice| note(advice));
+    elect_survivors(&mut client, &report)?;
     let (voters, intended) = replace_voters(&mut client, &args.lost_nodes)?;
-    let last = wait(&mut client, &planning, args.no_wait)?;
+    let last = wait(&mut client, args)?;
     for key in ["electing", "regaining_replicas", "lacking_replicas"] {
         report[key] = last[key].clone();
     }
@@ -205,16 +206,22 @@ fn execute(args: &Args, mut client: Client, plan: &Value) -> Result<()> {
     }
 }
 
-fn ask(client: &mut Client, recovery: &Recovery) -> Result<Value> {
-    accepted(request(client, recovery)?)
+fn ask(client: &mut Client, args: &Args, executes: bool) -> Result<Value> {
+    accepted(request(client, args, executes)?)
 }
 
 /// The report, which has an `error` if the request was rejected.
-fn request(client: &mut Client, recovery: &Recovery) -> Result<Value> {
-    let Some((_, report)) = client.recover(recovery)? else {
+fn request(client: &mut Client, args: &Args, executes: bool) -> Result<Value> {
+    let lost_nodes = args.lost_nodes.clone();
+    let recovery = Recovery { lost_nodes, executes, recreates_empty: args.recreate_empty };
+    let Some((_, report)) = client.recover(&recovery)? else {
         bail!("this cluster cannot recover from lost nodes; that needs Millrace 0.3 on every node");
     };
-    serde_json::from_slice(&report).context("the report is not JSON")
+    let mut report = serde_json::from_slice(&report).context("the report is not JSON")?;
+    if args.without_store {
+        plan_survivors(&mut report);
+    }
+    Ok(report)
 }
 
 fn accepted(report: Value) -> Result<Value> {
@@ -223,14 +230,14 @@ fn accepted(report: Value) -> Result<Value> {
 }
 
 /// Waits until the partitions serve, and have the replicas that they can get. Returns the last report.
-fn wait(client: &mut Client, planning: &Recovery, only_serving: bool) -> Result<Value> {
+fn wait(client: &mut Client, args: &Args) -> Result<Value> {
     let (spinner, mut polls) = (progress::spinner("{msg}"), Polls::default());
     loop {
-        let report = ask(client, planning)
+        let report = ask(client, args, false)
             .context("the nodes are expelled and the recovery continues, but cannot be watched")?;
         let number = |key: &str| report[key].as_u64().unwrap_or(0);
         spinner.set_message(match (number("electing"), number("regaining_replicas")) {
-            (0, regaining) if regaining == 0 || only_serving => {
+            (0, regaining) if regaining == 0 || args.no_wait => {
                 spinner.finish_and_clear();
                 return Ok(report);
             }

@@ -3,5 +3,6 @@
 mod command;
 mod plan;
 mod survivor;
+mod without_store;
 
 pub use command::{Args, run};

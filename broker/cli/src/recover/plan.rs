@@ -5,15 +5,41 @@ use serde_json::Value;
 
 use crate::output::{note, print_line, table};
 
+const OFFSETS_TOPIC: &str = "__consumer_offsets";
 const TRANSACTION_STATE_TOPIC: &str = "__transaction_state";
 
-fn rows<'a>(report: &'a Value, key: &str) -> &'a [Value] {
+pub fn rows<'a>(report: &'a Value, key: &str) -> &'a [Value] {
     report[key].as_array().map_or(&[], Vec::as_slice)
 }
 
-/// Whether anything continues without its majority.
-pub fn may_lose_records(plan: &Value) -> bool {
-    plan["quorum"].is_object() || !rows(plan, "partitions").is_empty()
+/// Whether a partition has a surviving replica, and uploads that cannot be read.
+pub fn waits_for_store(row: &Value) -> bool {
+    row["store_is_unreadable"] == true && !row["end_offset"].is_null()
+}
+
+/// How to get back the group offsets of which no replica survives.
+pub fn restore_advice(report: &Value) -> Option<String> {
+    let until = report["restore_until_ms"].as_i64()?;
+    let (mut lost, mut ends) = (Vec::new(), String::new());
+    for row in rows(report, "partitions") {
+        let [topic, index] = ["topic", "partition"].map(|key| cell(&row[key]));
+        if topic == OFFSETS_TOPIC {
+            lost.extend(row["node"].is_null().then_some(index));
+        } else if topic != TRANSACTION_STATE_TOPIC {
+            // Later offsets may get other records than those that a group has processed.
+            let end = row["high_watermark"].as_i64().or(row["store_end_offset"].as_i64());
+            ends += &format!(" --at-most={topic}:{index}:{}", end.unwrap_or(0));
+        }
+    }
+    (!lost.is_empty()).then(|| {
+        format!(
+            "some groups have lost their offsets. Once {OFFSETS_TOPIC} is recreated, stop their \
+             consumers, run any such command that an earlier run printed, and then `millrace \
+             restore --server-config /etc/millrace/server.properties --lost-offsets {} --until \
+             @{until}{ends}`",
+            lost.join(",")
+        )
+    })
 }
 
 /// What an operator has agreed to: each partition's outcome and node.
@@ -62,6 +88,9 @@ fn loss(row: &Value) -> String {
         ),
         Some("continues") => format!("any records from offset {} on", row["end_offset"]),
         Some("recreated") => "all records; begins again at offset 0".to_owned(),
+        Some("offline") if waits_for_store(row) => {
+            "stays offline: bring the object store back, or repeat with --without-store".to_owned()
+        }
         Some("offline") if row["store_is_unreadable"] == true => {
             "stays offline: bring the object store back, then repeat".to_owned()
         }
@@ -98,6 +127,9 @@ pub fn show(plan: &Value, nodes: &str) -> Result<()> {
     }
     if partitions.is_empty() {
         print_line(format!("no partition is left without a majority by nodes {nodes}"));
+        if plan["quorum"].is_null() {
+            print_line("this plan loses no records");
+        }
     } else {
         let keys = ["topic", "partition", "replicas"];
         let verdict = |row: &Value| vec![source(row), cell(&row["was_in_sync"]), loss(row)];

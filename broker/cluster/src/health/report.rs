@@ -172,7 +172,6 @@ impl Health {
             let is_cut_off = self.prober.is_running(node).await;
             return is_cut_off.then(|| NodeState { may_be_stale: true, ..NodeState::default() });
         };
-        let finding = |it: Problem| Finding::new(it.kind, it.message, it.affected);
         // Before release 0.4, a node does not list a full disk among its problems.
         let is_full = self.disk.report_of(node) == Some(DiskReport::Full);
         let full = is_full.then(|| Finding::new(FULL_DISKS, String::new(), Vec::new()));
@@ -180,6 +179,20 @@ impl Health {
         let warnings = warnings.into_iter().flatten().map(finding).collect();
         Some(NodeState { problems, warnings, may_be_stale, is_controller, voters_intended })
     }
+}
+
+/// `store confirm` ends a conflict too, but gives up records, which no step's command may do.
+fn finding(problem: Problem) -> Finding {
+    let mut finding = Finding::new(problem.kind, problem.message, problem.affected);
+    if finding.kind == "store-conflict" {
+        let command = "millrace cluster health --wait 600";
+        finding.next_step = Some(format!(
+            "stop this cluster if it is a clone; otherwise bring its current store back, or confirm \
+             the store as the problem says, and wait with `{command}`"
+        ));
+        finding.command = Some(command.to_owned());
+    }
+    finding
 }
 
 #[cfg(test)]

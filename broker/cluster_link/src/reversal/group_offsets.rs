@@ -13,11 +13,14 @@ use context::excerpt;
 use group_coordinator::GroupCoordinator;
 use groups::OFFSETS_TOPIC;
 use metadata::{Image, PartitionId, TopicId};
+use protocol::ErrorCode;
 use runtime::task::yield_if_slice_used;
 use serde::{Deserialize, Serialize};
 
 use super::differences::Differences;
+use super::offset_removal::StaleOffsets;
 use super::survey::Pair;
+use crate::error::SourceError;
 use crate::promotion::not_drained;
 use crate::source::{Pool, read_groups};
 use crate::{LinkError, LinkShard};
@@ -71,33 +74,38 @@ impl OffsetsCall {
 }
 
 /// Adds the offsets that differ. Those that only advance come last, since nearly all do.
+/// Returns those that the reversal must remove.
 pub(super) async fn compare_offsets(
     shard: &LinkShard,
     pool: &Pool,
     pairs: &[Pair],
     differences: &mut Differences,
-) -> Result<(), LinkError> {
+) -> Result<StaleOffsets, LinkError> {
+    let mut stale = StaleOffsets::new();
     if pool.source.settings.groups.is_empty() {
-        return Ok(());
+        return Ok(stale);
     }
     let pairs: BTreeMap<_, _> = pairs.iter().map(|it| (it.ours.id, it)).collect();
     let unavailable = || not_drained("a group coordinator of this cluster is not available");
     let mut all = read_here(shard, pool, &pairs).await.ok_or_else(unavailable)?;
-    add_source(pool, &pairs, &mut all).await?;
+    let sees_all = add_source(pool, &pairs, &mut all).await?;
     for advances in [false, true] {
         for (group, offsets) in &all {
             for (id, &[here, source]) in offsets {
                 if here != source && (source > here) == advances {
                     let pair = pairs[&id.topic];
                     let name = format!("{} {}-{}", excerpt(group), pair.ours.name, id.index);
-                    let is_kept = source.is_none() && !pair.needs_replacement();
-                    differences.add("offset", &name, [here, source], is_kept);
+                    let is_only_here = source.is_none() && !pair.needs_replacement();
+                    differences.add("offset", &name, [here, source], is_only_here && !sees_all);
+                    if is_only_here && sees_all {
+                        stale.entry(group.clone()).or_default().push(*id);
+                    }
                 }
                 yield_if_slice_used().await;
             }
         }
     }
-    Ok(())
+    Ok(stale)
 }
 
 async fn read_here(
@@ -126,17 +134,23 @@ async fn read_here(
     Some(all)
 }
 
+/// Returns false if the source hides some group from the link's user.
 async fn add_source(
     pool: &Pool,
     pairs: &BTreeMap<TopicId, &Pair>,
     all: &mut Offsets,
-) -> Result<(), LinkError> {
+) -> Result<bool, LinkError> {
     // Renews the list of brokers.
     pool.topics(Some(&[])).await?;
     let mirrors = pairs.iter().map(|(id, it)| (it.theirs.name.clone(), *id)).collect();
-    let named = pool.source.settings.groups.names().map(str::to_owned).collect();
-    let read = read_groups(pool, &mirrors, named, false).await;
-    read.errors.first().map_or(Ok(()), |error| Err(not_drained(error)))?;
+    // A listing does not prove that a group is gone; only its coordinator does.
+    let ours = all.iter().filter(|(_, offsets)| !offsets.is_empty()).map(|(id, _)| id.as_str());
+    let known = pool.source.settings.groups.names().chain(ours).map(str::to_owned).collect();
+    let read = read_groups(pool, &mirrors, known, false).await;
+    let denied = ErrorCode::GroupAuthorizationFailed.code();
+    let is_failure =
+        |it: &&SourceError| !matches!(it, SourceError::Rejected { code, .. } if *code == denied);
+    read.errors.iter().find(is_failure).map_or(Ok(()), |error| Err(not_drained(error)))?;
     for (id, group) in read.found {
         let offsets = all.entry(id).or_default();
         for it in group.offsets {
@@ -144,7 +158,7 @@ async fn add_source(
         }
         yield_if_slice_used().await;
     }
-    Ok(())
+    Ok(read.errors.is_empty())
 }
 
 #[cfg(test)]

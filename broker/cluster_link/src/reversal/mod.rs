@@ -8,6 +8,7 @@
 //! - `comparison.rs`, `findings.rs`: what one partition holds that the source lacks;
 //! - `survey.rs`: runs the comparisons, and chooses what happens to each topic;
 //! - `differences.rs`, `group_offsets.rs`: what differs besides records;
+//! - `offset_removal.rs`: removes the group offsets that the source lacks;
 //! - `steps.rs`, `changes.rs`: the two steps, and their metadata records;
 //! - `report.rs`: the response to the operator.
 
@@ -18,6 +19,7 @@ mod findings;
 mod group_offsets;
 mod last_batches;
 mod listing;
+mod offset_removal;
 mod promoted;
 mod report;
 mod steps;
@@ -29,6 +31,7 @@ pub(crate) use group_offsets::OffsetsCall;
 pub(crate) use last_batches::read_last_batches;
 pub(crate) use listing::ListingCall;
 pub use listing::describe_batches;
+pub(crate) use offset_removal::RemovalCall;
 pub use promoted::describe_promotions;
 pub use report::Report;
 pub use steps::{Reversal, ReversalRequest, prepare_reversal};

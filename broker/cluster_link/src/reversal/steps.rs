@@ -23,6 +23,7 @@ use runtime::time::timeout;
 use super::changes::{Step, just_changed};
 use super::differences::Differences;
 use super::group_offsets::compare_offsets;
+use super::offset_removal::{StaleOffsets, remove_offsets};
 use super::promoted::{PromotedTopic, read_promoted};
 use super::report::{Report, State};
 use super::survey::{Pair, Survey};
@@ -141,11 +142,14 @@ async fn prepare(
     let mut reversal = Reversal { link, replaced, id, pairs, replacements, rules, access, report };
     let adopted = reversal.compare_access(&image).await;
     reversal.compare_configs(&image, &pool).await?;
+    let mut stale = StaleOffsets::new();
     if is_marked {
-        compare_offsets(shard, &pool, &reversal.pairs, &mut reversal.report.differences).await?;
+        stale = compare_offsets(shard, &pool, &reversal.pairs, &mut reversal.report.differences)
+            .await?;
     }
     if reversal.report.state == State::Reversed {
         reversal.adopt(shard, &adopted).await?;
+        remove_offsets(shard, stale).await?;
     }
     Ok(reversal)
 }

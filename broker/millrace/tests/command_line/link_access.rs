@@ -164,10 +164,11 @@ fn a_failback_takes_the_state_of_the_serving_site_and_lists_each_difference() {
                 acl Allow User:joiner from * to Read Topic:Literal:t - present add \
                 role User:ada in Role:admins present - keep \
                 config t retention.ms - -1 add \
-                offset gone t-0 9 - keep \
+                offset gone t-0 9 - remove \
                 offset rewound t-0 9 4 change";
     old.transcript(&[&format!("{} --dry-run => action {plan} dry run", reverse(&new))]);
     assert_lists(&old, &["leaver", "bob", "111"], &["joiner"]);
+    old.transcript(&["millrace group describe gone => t 0 9 9"]);
     old.transcript(&[&format!("{} => action {plan} reversed", reverse(&new))]);
     assert_lists(&old, &["joiner", "later", "ada", "555"], &["leaver", "bob"]);
     wait_for(&old, "millrace group describe rewound", "t 0 4 9");
@@ -182,6 +183,7 @@ fn a_failback_takes_the_state_of_the_serving_site_and_lists_each_difference() {
     for site in [&old, &new] {
         assert_lists(site, &["joiner", "555"], &["leaver", "later", "bob"]);
     }
+    old.transcript(&["millrace consume t --group gone --format %s 2>/dev/null == 123456789"]);
 }
 
 #[test]

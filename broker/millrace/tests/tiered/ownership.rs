@@ -23,6 +23,8 @@ fn a_backup_changes_nothing_in_the_store_and_can_adopt_the_newer_records() {
     let (node, log) = site.start("backup");
     log.wait_for(SUPERSEDED);
     wait_for_problem(&node, "store-conflict");
+    let (_, health) = millrace(&node, &["cluster", "health"]);
+    assert!(health.contains("next step: stop this cluster if it is a clone"), "{health}");
     assert_eq!(read(&node.address), Vec::from_iter(0..10));
     let (is_ok, output) = millrace(&node, &["store", "confirm"]);
     assert!(!is_ok && output.contains("--force"), "{output}");

@@ -1,26 +1,35 @@
-//! `millrace cluster recover` for partitions of which only uploads survive.
+//! `millrace cluster recover` for partitions of which only uploads survive, or only replicas.
 
 use std::fs;
 
 use super::point_in_time::committed;
 use super::site::{Site, succeeds};
 use super::tiers::{logs, millrace};
-use crate::node::eventually;
-use crate::node::place::{places, voters, wait_fenced};
-use crate::node::records::create;
+use crate::node::place::{Place, places, voters, wait_fenced};
+use crate::node::records::{create, write};
+use crate::node::{Node, eventually};
 use crate::share_groups::transactions::Producer;
+
+fn settings(site: &Site, all: &[Place]) -> String {
+    format!(
+        "{}\nmillrace.remote.url={}\nremote.log.storage.system.enable=true\n\
+         remote.log.manager.task.interval.ms=50\ntransaction.state.log.num.partitions=1\n\
+         transaction.state.log.replication.factor=1\ntransaction.state.log.min.isr=1\n\
+         offsets.topic.replication.factor=1",
+        voters(&all[..1]),
+        site.url()
+    )
+}
+
+fn run(node: &Node, line: &str) -> String {
+    succeeds(node, &Vec::from_iter(line.split(' ')))
+}
 
 #[test]
 fn uploads_keep_their_outcomes_without_markers_or_coordinator_beside_an_unreadable_partition() {
     let site = Site::new();
     let all = places(site.dir.path(), &[1, 2]);
-    let settings = format!(
-        "{}\nmillrace.remote.url={}\nremote.log.storage.system.enable=true\n\
-         remote.log.manager.task.interval.ms=50\ntransaction.state.log.num.partitions=1\n\
-         transaction.state.log.replication.factor=1\ntransaction.state.log.min.isr=1",
-        voters(&all[..1]),
-        site.url()
-    );
+    let settings = settings(&site, &all);
     let survivor = all[0].start(&settings);
     let uploaded = |count| {
         eventually("the upload", || {
@@ -32,7 +41,7 @@ fn uploads_keep_their_outcomes_without_markers_or_coordinator_beside_an_unreadab
     for topic in ["unreadable", "t"] {
         create(&survivor, topic, 1, &[(config::BACKUP_KEY, "1000"), ("retention.ms", "-1")]);
     }
-    crate::node::records::write(&survivor, "unreadable", 0, 1, 100);
+    write(&survivor, "unreadable", 0, 1, 100);
     let unreadable = uploaded(1)[0].ancestors().nth(3).unwrap().to_owned();
     let mut producers = ["commits", "aborts", "open"].map(|id| Producer::new(&survivor, id));
     assert_eq!(producers.each_mut().map(|it| it.send_to("t")), [0, 2, 4]);
@@ -54,4 +63,71 @@ fn uploads_keep_their_outcomes_without_markers_or_coordinator_beside_an_unreadab
     let (_, output) = millrace(&survivor, &Vec::from_iter(recover.split(' ')));
     assert!(output.contains("1 partitions stay offline"), "{output}");
     assert_eq!(committed(&survivor, "t"), [0, 1]);
+}
+
+#[test]
+fn a_replica_continues_without_an_unreadable_store_only_on_request() {
+    let site = Site::new();
+    let all = places(site.dir.path(), &[1, 2]);
+    let [survivor, lost] = [0, 1].map(|nth| all[nth].start(&settings(&site, &all)));
+    run(
+        &survivor,
+        "topic create t --partitions 1 --replication 2 --config millrace.backup.interval.ms=1000",
+    );
+    crate::node::place::write(&all[0], "t", 0..5);
+    run(&survivor, "backup now");
+    lost.kill();
+    wait_fenced(&all[0], 2);
+    let (uploads, moved) =
+        (logs(&site.path("bucket"))[0].ancestors().nth(3).unwrap().to_owned(), site.path("moved"));
+    fs::rename(&uploads, &moved).unwrap();
+    std::os::unix::fs::symlink(&uploads, &uploads).unwrap();
+    let recover = "cluster recover --lost-nodes 2 --allow-data-loss";
+    let (is_ok, output) = millrace(&survivor, &Vec::from_iter(recover.split(' ')));
+    assert!(!is_ok && output.contains("repeat with --without-store"), "{output}");
+    run(&survivor, &format!("{recover} --without-store"));
+    assert_eq!(crate::node::place::read(&all[0], "t"), (0..5).collect());
+}
+
+#[test]
+fn the_printed_command_restores_lost_group_offsets_and_skips_no_record() {
+    let site = Site::new();
+    let all = places(site.dir.path(), &[1, 2]);
+    let survivor = all[0].start(&settings(&site, &all));
+    for topic in ["cut", "t"] {
+        create(&survivor, topic, 1, &[("retention.ms", "-1")]);
+        write(&survivor, topic, 0, 9, 10);
+        run(&survivor, &format!("group seek job --topic {topic} --to 4"));
+    }
+    let seek = |group, to| run(&survivor, &format!("group seek {group} --topic t --to {to}"));
+    seek("behind", 4);
+    seek("jumped", 4);
+    run(&survivor, "topic alter t --config millrace.backup.interval.ms=1000");
+    run(&survivor, "backup now");
+    let lost = all[1].start(&settings(&site, &all));
+    for topic in ["cut", "__consumer_offsets"] {
+        for index in 0..survivor.client().describe_topic(topic).unwrap().partitions.len() {
+            run(&survivor, &format!("partition move {topic} {index} --to 2"));
+        }
+    }
+    lost.kill();
+    wait_fenced(&all[0], 2);
+    let output =
+        run(&survivor, "cluster recover --lost-nodes 2 --allow-data-loss --recreate-empty");
+    crate::node::place::write(&all[0], "cut", 0..9);
+    seek("behind", 1);
+    seek("jumped", 9);
+    run(&survivor, "backup now");
+
+    let printed = output.split('`').find_map(|it| it.strip_prefix("millrace ")).expect(&output);
+    let file = all[0].file(&settings(&site, &all)).display().to_string();
+    let restore = printed.replace("/etc/millrace/server.properties", &file);
+    let offsets = |group| {
+        let offsets = survivor.client().describe_group(group).unwrap().offsets;
+        Vec::from_iter(offsets.iter().filter_map(|it| it.committed))
+    };
+    run(&survivor, &format!("{restore} --dry-run"));
+    assert_eq!(offsets("jumped"), [9]);
+    run(&survivor, &restore);
+    assert_eq!(["job", "behind", "jumped"].map(offsets), [vec![0, 4], vec![1], vec![4]]);
 }

@@ -10,6 +10,7 @@ use remote_archive::Archive;
 use remote_store::{SideStore, StoreOptions};
 use security::SealKey;
 
+use super::lost_offsets::LostOffsets;
 use super::origin::{choose_cluster, deleted_topics, describe, revive_topics};
 use super::selection::Selection;
 use super::settings::Settings;
@@ -45,6 +46,8 @@ pub(in crate::cli) struct RestoreArgs {
     #[command(flatten)]
     selection: Selection,
     #[command(flatten)]
+    lost: LostOffsets,
+    #[command(flatten)]
     load: cli::LoadArgs,
 }
 
@@ -62,6 +65,9 @@ pub(in crate::cli) fn run(args: &RestoreArgs, errors: cli::ErrorFormat) -> i32 {
 fn restore(args: &RestoreArgs) -> Result<(), Box<dyn Error>> {
     let (options, key) = store_and_key(args)?;
     let store = Arc::new(SideStore::start(options, THREADS)?);
+    if args.lost.is_requested() {
+        return args.lost.restore(&store, args.cluster.as_deref(), &args.selection, &args.load);
+    }
     let target = Some(&args.load).filter(|_| !args.verify && !args.list);
     let mut archive = choose_cluster(&store, args.cluster.as_deref(), &args.selection, target)?;
     cli::note(&format!("the source is {}", describe(&archive)));

@@ -5,6 +5,7 @@
 
 mod command;
 mod groups;
+mod lost_offsets;
 mod origin;
 mod selection;
 mod settings;
