@@ -26,7 +26,8 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(700);
 /// Runs a scenario on a cluster that backs up all its topics.
 fn with_backups(seed: u64, scenario: impl AsyncFnOnce(Rc<Cluster>) + 'static) -> Rc<Cluster> {
     let features = Features::of(&[Feature::Tiered, Feature::Backup, Feature::Transactions]);
-    let (cluster, _) = form(&World::with_seed(seed), features);
+    let world = World::with_seed(seed);
+    let (cluster, _) = form(&world, features);
     let run = cluster.clone();
     let script = async move {
         (0..run.nodes.len()).for_each(|index| run.start(index));
