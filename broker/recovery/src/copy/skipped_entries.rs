@@ -14,6 +14,7 @@ use local_store::log::{LogError, LogStore, keep_unconfirmed_batches};
 use metadata::PartitionId;
 use record::BatchHeader;
 use replica::{ItemKind, Partition, Raft, ReplicaShard, entry};
+use upkeep::UNCOMMITTED_PREFIX;
 
 /// Saves what a skip would leave only in the Raft log.
 pub(crate) struct SkippedEntries {
@@ -47,7 +48,7 @@ impl SkippedEntries {
         }
         // The partition's own drive may be the reason for the skip.
         let drive = self.shard.node.drives.for_spill(&partition.drive());
-        let dir = drive.path.join(partition.name());
+        let dir = drive.path.join(format!("{UNCOMMITTED_PREFIX}{}", partition.name()));
         keep_unconfirmed_batches(&self.log_store, &dir, id.topic.0, &batches).await?;
         self.last_kept.set(last);
         Ok(())

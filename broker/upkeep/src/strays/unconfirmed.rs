@@ -10,6 +10,8 @@
 //!   deleted.
 //! - If it has another batch in the place of one, or no replica can read some of the stray's
 //!   records, the stray stays for an operator. `marked.rs` checks its unrepairable segments.
+//! - A stray of uncommitted Raft entries yields to the batches of a later leader, as those entries
+//!   would have.
 //! - Until it has reached their offsets, the stray is listed like any other.
 //!
 //! Lives on: the metadata shard, one task. The names on the drives are the only durable state.
@@ -43,6 +45,9 @@ use super::marked::{MarkedOffsets, read_chunk, segments_in};
 use super::scan::partition_of;
 use crate::log_start_peers::{REPLICA_WAIT_MAX, log_start_of_peers};
 
+/// Begins the name of a stray whose batches were not known to be committed. No topic's name can.
+pub const UNCOMMITTED_PREFIX: &str = "uncommitted+";
+
 /// Short, so that new records at a stray's offsets are seen before they are compacted or deleted.
 const ROUND_INTERVAL: Duration = Duration::from_millis(500);
 
@@ -62,6 +67,27 @@ struct Sample {
     id: PartitionId,
     first: BatchHeader,
     last: BatchHeader,
+    /// A later leader had the right to replace the batches.
+    is_replaceable: bool,
+}
+
+impl Sample {
+    fn compare(
+        &self,
+        kept: &BatchHeader,
+        found: Option<&BatchHeader>,
+        may_compact: bool,
+    ) -> Finding {
+        let replaces = |it: &BatchHeader| {
+            it.records_count > 0
+                && it.base_offset <= kept.last_offset()
+                && it.partition_leader_epoch > kept.partition_leader_epoch
+        };
+        match self.is_replaceable && found.is_some_and(replaces) {
+            true => Finding::Redundant,
+            false => compare(kept, found, may_compact),
+        }
+    }
 }
 
 /// What is kept of a stray between rounds.
@@ -183,7 +209,7 @@ impl UnconfirmedStrays {
         }
     }
 
-    async fn examine(self: &Rc<Self>, dir: &Path, sample: Sample) -> Finding {
+    async fn examine(self: &Rc<Self>, dir: &Path, mut sample: Sample) -> Finding {
         let (id, image) = (sample.id, self.images.current());
         let (Some(topic), Some(placement)) =
             (image.topic_by_id(id.topic), image.placement_by_id(id))
@@ -194,11 +220,12 @@ impl UnconfirmedStrays {
                 Finding::Unknown
             };
         };
+        let is_one_history = !image.unclean.has_affected(id.topic) && !image.may_have_lost_topics();
+        sample.is_replaceable &= is_one_history;
         // A replica that has lost its sources fills their offsets as compaction would.
         let may_compact = topic.config.cleanup_policy.compact
             && self.membership.has_other_replicas(id)
-            && !image.unclean.has_affected(id.topic)
-            && !image.may_have_lost_topics();
+            && is_one_history;
         if placement.replicas.contains(&image.node) {
             let ask = move |there: Rc<Self>| there.examine_here(sample, may_compact);
             return self.on(placement.shard, ask).await;
@@ -211,7 +238,7 @@ impl UnconfirmedStrays {
                 ReadRequest { offset, bytes_max: 1, min_one_batch: true, offset_end: i64::MAX };
             let read = self.read_fallback.read(id, request, ReadError::Storage).await;
             let found = read.ok().and_then(|read| BatchHeader::parse(&read.bytes).ok());
-            finding = finding.max(compare(kept, found.as_ref(), may_compact));
+            finding = finding.max(sample.compare(kept, found.as_ref(), may_compact));
         }
         let offsets = sample.first.base_offset.max(log_start)..sample.last.next_offset();
         finding.max(self.search_peers_for_holes(dir, id, offsets).await)
@@ -260,7 +287,7 @@ impl UnconfirmedStrays {
         for kept in [sample.first, sample.last].iter().filter(|it| it.next_offset() > log_start) {
             let read = self.reader.read_committed_batches(sample.id, kept.last_offset(), 1).await;
             let found = read.ok().and_then(|read| BatchHeader::parse(read.first()?).ok());
-            finding = finding.max(compare(kept, found.as_ref(), may_compact));
+            finding = finding.max(sample.compare(kept, found.as_ref(), may_compact));
         }
         let offsets = sample.first.base_offset.max(log_start)..sample.last.next_offset();
         if finding == Finding::Redundant && may_lack(&log, offsets).await {
@@ -297,7 +324,8 @@ async fn read_sample(dir: &Path) -> Result<Option<Sample>, LogError> {
     let spilled = partition_of_spill(source).filter(|id| id.topic == topic).map(|id| id.index);
     // No partition has this index, so a stray that was renamed stays.
     let index = spilled.or_else(|| partition_of(source).map(|(_, index)| index)).unwrap_or(-1);
-    Ok(Some(Sample { id: PartitionId { topic, index }, first, last }))
+    let is_replaceable = name.starts_with(UNCOMMITTED_PREFIX);
+    Ok(Some(Sample { id: PartitionId { topic, index }, first, last, is_replaceable }))
 }
 
 /// Compares a batch of a stray with the first committed batch that reaches its last offset.
