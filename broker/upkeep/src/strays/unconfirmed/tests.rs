@@ -133,21 +133,23 @@ fn a_former_spill_log_is_compared_with_its_partition() {
     });
 }
 
+/// Whether a stray stays once the partition has another batch in the place of its own.
+async fn stays_when_replaced(bench: Bench, prefix: &str, leader_epoch: i32) -> bool {
+    let upkeep = Upkeep::new(&ClusterShard::new(&bench.shard));
+    let made = stray_after_a_record(&bench, &[11]).await;
+    let dir = made.with_file_name(format!("{prefix}t-0.4567{UNCONFIRMED_DIR_SUFFIX}"));
+    fs::rename(&made, &dir).await.unwrap();
+    let mut replaced = batch(1, &[11]).to_vec();
+    record::stamp(&mut replaced, 1, leader_epoch);
+    fs::write_atomic(dir.join("00000000000000000001.log"), &replaced).await.unwrap();
+    bench.write(0, 12).await;
+    assert!(is_resolved(&upkeep, &dir).await);
+    !strays(&bench).await.is_empty()
+}
+
 #[test]
 fn only_uncommitted_batches_yield_to_those_of_a_later_leader() {
-    let cases = [(UNCOMMITTED_PREFIX, -1, 0), (UNCOMMITTED_PREFIX, 99, 1), ("", -1, 1)];
-    for (prefix, leader_epoch, kept) in cases {
-        on_a_shard(move |bench| async move {
-            let upkeep = Upkeep::new(&ClusterShard::new(&bench.shard));
-            let made = stray_after_a_record(&bench, &[11]).await;
-            let dir = made.with_file_name(format!("{prefix}t-0.4567{UNCONFIRMED_DIR_SUFFIX}"));
-            fs::rename(&made, &dir).await.unwrap();
-            let mut replaced = batch(1, &[11]).to_vec();
-            record::stamp(&mut replaced, 1, leader_epoch);
-            fs::write_atomic(dir.join("00000000000000000001.log"), &replaced).await.unwrap();
-            bench.write(0, 12).await;
-            assert!(is_resolved(&upkeep, &dir).await);
-            assert_eq!(strays(&bench).await.len(), kept, "{prefix:?} in epoch {leader_epoch}");
-        });
-    }
+    on_a_shard(|it| async { assert!(!stays_when_replaced(it, UNCOMMITTED_PREFIX, -1).await) });
+    on_a_shard(|it| async { assert!(stays_when_replaced(it, UNCOMMITTED_PREFIX, 99).await) });
+    on_a_shard(|it| async { assert!(stays_when_replaced(it, "", -1).await) });
 }
