@@ -11,6 +11,7 @@ use protocol::ErrorCode;
 use protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use protocol::messages::fetch_response::PartitionData;
 use protocol::messages::{BrokerId, FetchRequest};
+use runtime::task::{Class, spawn};
 use runtime::time::{Instant, sleep};
 use std::collections::BTreeMap;
 use std::rc::Rc;
@@ -43,7 +44,8 @@ pub struct Reader {
     /// The log start offset last reported, by partition, node and incarnation of the node.
     starts: BTreeMap<(TopicPartition, usize, usize), i64>,
     pub fetched: RecordReader,
-    /// From when on fetches ask for [`FETCH_BYTES_MAX`] instead of a small random size.
+    /// From when on fetches ask for [`FETCH_BYTES_MAX`] instead of a small random size, and the
+    /// remaining partitions are read at once.
     pub full_fetches_from: Option<Instant>,
 }
 
@@ -72,21 +74,34 @@ impl Reader {
     }
 
     pub async fn read_to_the_end(&mut self) {
-        let partitions = self.client.cluster.partitions.borrow().clone();
+        let cluster = self.client.cluster.clone();
+        let (partitions, mut others) = (cluster.partitions.borrow().clone(), Vec::new());
         for at in partitions {
-            if self.client.cluster.may_be_trimmed(&at) {
-                while self.earliest(&at).await.is_none() {
-                    self.client.forget_leaders();
-                    sleep(RETRY_PAUSE).await;
-                }
+            if self.full_fetches_from.is_none_or(|from| Instant::now() < from) {
+                self.read_partition(&at).await;
+                continue;
             }
-            loop {
-                let end = self.poll(&at).await;
-                if end.is_some_and(|end| end == self.next.get(&at).copied().unwrap_or(0)) {
-                    break;
-                }
+            // One connection carries only 2 MB/s with the smallest window on the slowest network.
+            let (process, full_fetches_from) = (self.process, self.full_fetches_from);
+            let mut reader = Reader { process, full_fetches_from, ..Reader::new(&cluster) };
+            others.push(spawn(Class::Latency, async move {
+                reader.read_partition(&at).await;
+                reader.next
+            }));
+        }
+        for positions in others {
+            self.next.extend(positions.await);
+        }
+    }
+
+    async fn read_partition(&mut self, at: &TopicPartition) {
+        if self.client.cluster.may_be_trimmed(at) {
+            while self.earliest(at).await.is_none() {
+                self.client.forget_leaders();
+                sleep(RETRY_PAUSE).await;
             }
         }
+        while self.poll(at).await.is_none_or(|end| end != self.next[at]) {}
     }
 
     /// Reads one partition from one of its replicas, until the end or the first failure.
