@@ -64,7 +64,7 @@ fn a_write_that_lost_any_sector_yields_a_prefix_or_all_that_was_staged() {
     runtime::block_on(async {
         for is_staged in [false, true] {
             let scratch = Scratch::new();
-            let dir = scratch.path().join("wal");
+            let dir = scratch.path().join(format!("wal-{is_staged}"));
             let (wal, _) = queued(&dir).await;
             assert!(!is_staged || wal.stage());
             let before = take_image(&dir).await;
@@ -74,7 +74,7 @@ fn a_write_that_lost_any_sector_yields_a_prefix_or_all_that_was_staged() {
             let images: Vec<_> = images.take_while(|image| *image != after).collect();
             assert!(images.len() > 20);
             for (lost, image) in images.iter().enumerate() {
-                let crashed = scratch.path().join(lost.to_string());
+                let crashed = dir.with_extension(lost.to_string());
                 put_image(&crashed, image).await;
                 let frames = recover_and_continue(&crashed, ReplayPoint::START).await;
                 assert!(all_frames().starts_with(&frames), "sector {lost}: {frames:?}");
@@ -89,7 +89,7 @@ fn a_replay_that_begins_within_a_page_keeps_the_frames_before_it() {
     runtime::block_on(async {
         for first in 0..LENS.len() {
             let scratch = Scratch::new();
-            let dir = scratch.path().join("wal");
+            let dir = scratch.path().join(format!("wal-{first}"));
             let (wal, positions) = queued(&dir).await;
             wal.write_queued().await.unwrap();
             let from = wal.replay_point(positions[first]);
