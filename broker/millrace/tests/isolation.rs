@@ -284,8 +284,11 @@ fn a_cut_between_two_nodes_is_named_and_the_third_takes_over_and_may_not_stop() 
         let warnings = place::wait_for_warnings(asked, &["cut-connections"]);
         assert_eq!(warnings[0]["affected"], json!([format!("{} to {}", from + 1, to + 1)]));
         wait_for_problems(asked, &[]);
-        let described = command_json(asked, &["topic", "describe", "t"]);
-        assert!((0..3).all(|at| described["partitions"][at]["leader"] == third), "{described}");
+        // The other end learns of the cut one probe after the warning.
+        eventually("the third node leads every partition", || {
+            let described = command_json(asked, &["topic", "describe", "t"]);
+            (0..3).all(|at| described["partitions"][at]["leader"] == third).then_some(())
+        });
     }
     eventually("the third node is needed", || {
         let status =
