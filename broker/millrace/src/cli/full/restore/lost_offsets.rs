@@ -5,10 +5,8 @@
 use std::collections::BTreeMap;
 use std::error::Error;
 use std::sync::Arc;
-use std::time::Duration;
 
 use client::{Client, ClientError, CopiedOffset, Copies, Partitions, TopicOffsets};
-use futures_util::FutureExt;
 use remote_archive::Archive;
 use remote_log::{Layout, Manifest, ObjectStore, decode_object};
 use remote_store::SideStore;
@@ -17,7 +15,6 @@ use serde_json::json;
 use super::origin::choose_cluster;
 use super::selection::Selection;
 
-const POLL_INTERVAL: Duration = Duration::from_millis(10);
 const OFFSETS_PER_COMMIT: usize = 1000;
 
 /// A topic and a partition, with an offset.
@@ -124,14 +121,9 @@ fn read_point(
     let name = archive.manifests.names.iter().rfind(|it| Some(it.time_ms) <= until);
     let name = name.ok_or("the store has no restore point before --until")?;
     cli::note(&format!("groups continue at the restore point {}", cli::show_time(name.time_ms)));
-    let mut response = store.get(&name.key(Layout(archive.directory())), None);
-    loop {
-        if let Some(bytes) = response.as_mut().now_or_never() {
-            let corrupt = |_| "that restore point is corrupt; give an earlier --until".into();
-            return decode_object(&bytes?).map_err(corrupt);
-        }
-        std::thread::sleep(POLL_INTERVAL);
-    }
+    let bytes = store.wait(store.get(&name.key(Layout(archive.directory())), None))?;
+    decode_object(&bytes)
+        .map_err(|_| "that restore point is corrupt; give an earlier --until".into())
 }
 
 /// A group that has committed since the loss may have jumped to the end, so it goes back too.
