@@ -287,13 +287,15 @@ fn an_abandoned_write_closes_the_stream() {
     runtime::block_on(async {
         let scratch = Scratch::new();
         let wal = Wal::create(&scratch.path().join("wal"), options()).await.unwrap();
-        seal(&wal, 1, 10);
-        {
+        // A write ends within its first poll if this thread is preempted there.
+        let is_abandoned = (1..100).any(|number| {
+            seal(&wal, number, 10);
             let mut write = Box::pin(wal.write_queued());
             let waker = std::task::Waker::noop();
             let mut context = std::task::Context::from_waker(waker);
-            assert!(write.as_mut().poll(&mut context).is_pending());
-        }
+            write.as_mut().poll(&mut context).is_pending()
+        });
+        assert!(is_abandoned);
         assert!(matches!(wal.write_queued().await, Err(WalError::Failed { .. })));
         assert!(wal.seal(FrameBuilder::new(0), FrameTag::default()).is_err());
     });
