@@ -31,6 +31,9 @@ pub fn seal(wal: &Wal, number: u64, len: usize) -> WalPosition {
     let tag = FrameTag { owner: number, kind: 3, major: number * 2, minor: number * 3 };
     let sealed = wal.seal(builder, tag).expect("frame is sealed");
     assert_eq!(sealed.payload, payload(number, len));
+    // Only small frames may be packed; `wal_packing.rs` checks when they are.
+    let unit = if len > 4096 { local_store::wal::FRAME_ALIGNMENT } else { 128 };
+    assert_eq!((sealed.bytes % unit, sealed.position.offset as usize % unit), (0, 0));
     sealed.position
 }
 
