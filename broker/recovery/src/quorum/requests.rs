@@ -3,7 +3,7 @@
 //! Lives on: the metadata shard, which looks for a request only while it knows no metadata leader.
 //!
 //! No client can begin a rebuild: the ACLs may be stale without a quorum, and a node that has
-//! restarted opens no client listener. Whoever may write here could replace the node's data anyway.
+//! restarted opens no client listener. A user who may write here can replace the data anyway.
 //!
 //! A rebuild needs the token of a recent plan, so a request that was left behind has no effect.
 
