@@ -434,6 +434,7 @@ impl Appender {
                 self.shard.metrics.produce_records.add(batch.data_records());
                 partition.traffic.count_in(batch.data_records(), stored.len());
                 partition.load.count_in(stored.len());
+                queues.count_batch(partition, stored.len());
                 (base_offset, last_offset, validated.log_append_time_ms())
             }
             AppendOutcome::Duplicate(b) => {

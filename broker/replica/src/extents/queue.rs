@@ -5,6 +5,10 @@
 //! it would wait for the next WAL write anyway, and more may follow meanwhile. No timer delays a
 //! batch. A queued batch of a `memory` topic is synced like any other, which costs less than
 //! writing it to the page cache, the WAL and the segment.
+//!
+//! A partition whose batches are mostly small starts no queue. Its few large batches follow a pause.
+//! During their extent's syncs the producer would gather the next large batch, and so never return
+//! to its usual latency.
 
 use std::rc::Rc;
 
@@ -32,6 +36,10 @@ use crate::partitions::table::Partitions;
 
 /// A batch below this fraction of the minimum extent never starts a queue.
 pub(crate) const STARTING_BATCH_DIVISOR: usize = 8;
+/// A partition starts no queue while its small batches outweigh the large ones by this many.
+pub(super) const SMALL_BATCHES_MIN: usize = 128;
+/// With the default minimum, about 55 MB of large batches outweigh any history of small ones.
+const SMALL_BATCHES_MAX: usize = 2_048;
 
 /// The queues of a shard's partitions.
 pub(crate) struct ExtentQueues {
@@ -61,8 +69,19 @@ impl ExtentQueues {
         let awaits_sync = state.config().durability == Durability::Disk
             && state.log_end_offset() > state.high_watermark();
         bytes >= min / STARTING_BATCH_DIVISOR
+            && partition.extents.small_batches.get() < SMALL_BATCHES_MIN
             && (awaits_sync || bytes + partition.extents.read(|stages| stages.credit) >= min)
             && self.may_write(partition, state)
+    }
+
+    /// Records the size of a batch that has got its offsets. A large one weighs by its bytes.
+    pub fn count_batch(&self, partition: &Partition, bytes: usize) {
+        let Some(min) = self.shard.node.config.extent_bytes_min else { return };
+        let weight = bytes * STARTING_BATCH_DIVISOR / min;
+        partition.extents.small_batches.update(|count| match weight {
+            0 => SMALL_BATCHES_MAX.min(count + 1),
+            _ => count.saturating_sub(weight),
+        });
     }
 
     /// Whether a batch that is to be queued must wait. The Raft shard's window waiters are woken

@@ -13,6 +13,7 @@ use record::{BatchBuilder, ProducerFields};
 use runtime::fs::{self, File, OpenOptions};
 
 use crate::acks::append_part::{AppendPart, Origin};
+use crate::extents::queue::SMALL_BATCHES_MIN;
 use crate::fixture::{Bench, MIB, TOPIC, on_a_shard, on_a_shard_in};
 use crate::partitions::partition::Partition;
 
@@ -93,6 +94,23 @@ fn large_batches_bypass_the_wal_in_order_and_only_from_format_version_6_on() {
         }
         assert_eq!(fs::read(segment(&bench)).await.unwrap(), cached.concat());
         assert_eq!(partition(&bench).log.synced_state().end_offset, 5);
+    });
+}
+
+#[test]
+fn a_burst_among_small_batches_goes_through_the_wal_until_it_outweighs_them() {
+    on_a_shard(|bench| async move {
+        finalize(&bench).await;
+        let (extents, mut sequences) = (&bench.shard.shard.metrics.produce_extents, 0..);
+        let mut next = |count, bytes| {
+            Vec::from_iter(sequences.by_ref().take(count).map(|sequence| (sequence, bytes)))
+        };
+        produce(&bench, &next(SMALL_BATCHES_MIN + 20, 10)).await;
+        produce(&bench, &next(2, LARGE)).await;
+        assert_eq!(extents.get(), 0);
+        stored(&bench, 0).await.unwrap();
+        produce(&bench, &next(1, LARGE)).await;
+        assert_eq!(extents.get(), 1);
     });
 }
 

@@ -1,6 +1,6 @@
 //! The batches of a partition that are on their way to its segment past the WAL (`extents/`).
 
-use std::cell::{OnceCell, RefCell, RefMut};
+use std::cell::{Cell, OnceCell, RefCell, RefMut};
 use std::collections::VecDeque;
 
 use bytes::Bytes;
@@ -45,17 +45,21 @@ pub(crate) struct Stages {
     pub credit: usize,
 }
 
-/// The extents of one partition. Most partitions never have any, and pay for one pointer.
+/// The extents of one partition. Most partitions never have any, and pay for two words.
 #[derive(Default)]
-pub struct PartitionExtents(OnceCell<Box<RefCell<Stages>>>);
+pub struct PartitionExtents {
+    stages: OnceCell<Box<RefCell<Stages>>>,
+    /// By how many batches the recent small ones outweigh the large ones.
+    pub(crate) small_batches: Cell<usize>,
+}
 
 impl PartitionExtents {
     pub(crate) fn stages(&self) -> RefMut<'_, Stages> {
-        self.0.get_or_init(Box::default).borrow_mut()
+        self.stages.get_or_init(Box::default).borrow_mut()
     }
 
     pub(crate) fn read<T: Default>(&self, read: impl FnOnce(&Stages) -> T) -> T {
-        self.0.get().map(|stages| read(&stages.borrow())).unwrap_or_default()
+        self.stages.get().map(|stages| read(&stages.borrow())).unwrap_or_default()
     }
 
     /// The offset after the last batch that was committed by reference.
