@@ -4,6 +4,7 @@ use std::rc::Rc;
 
 use indexmap::IndexMap;
 use metadata::TopicId;
+use runtime::collections::BuildHasher;
 
 /// Names a partition the way the request did: by topic id (v13 and later) or by name.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -93,13 +94,7 @@ impl CachedPartition {
 }
 
 /// The partitions of a request in its order, or those of a session.
-pub type Partitions = IndexMap<PartitionKey, CachedPartition, hash::Fixed>;
-
-/// A hasher without a random seed.
-pub mod hash {
-    /// Builds the standard hasher with fixed keys, which keeps simulations deterministic.
-    pub type Fixed = std::hash::BuildHasherDefault<std::hash::DefaultHasher>;
-}
+pub type Partitions = IndexMap<PartitionKey, CachedPartition, BuildHasher>;
 
 /// The part of a partition's response that the session tracks.
 #[derive(Clone, Copy, Debug)]

@@ -103,16 +103,19 @@ impl LongPoll {
 
     /// The longest wait before the next read, or `None` if these results complete the fetch.
     fn next_wait(&mut self, shard: &ApiShard, results: &[ReadResult]) -> Option<Duration> {
+        let is_loading = results.iter().flat_map(|(_, result)| result).any(|read| read.is_loading);
+        if is_due(results, if is_loading { 1 } else { self.limits.bytes_min }) {
+            return None;
+        }
         let mut wait = self.limits.deadline.saturating_duration_since(Instant::now());
-        let mut bytes_min = self.limits.bytes_min;
-        if results.iter().any(|(_, result)| result.as_ref().is_ok_and(|read| read.is_loading)) {
+        if is_loading {
             let began = *self.loading_since.get_or_insert_with(Instant::now);
             let wait_max = shard.replicas.images.settings().remote.fetch_wait_max;
             // A load that ends before the watch begins wakes no task, so the fetch also polls.
             let poll = began.elapsed().clamp(LOAD_POLL_MIN, LOAD_POLL_MAX);
-            (wait, bytes_min) = (wait.max(wait_max.saturating_sub(began.elapsed())).min(poll), 1);
+            wait = wait.max(wait_max.saturating_sub(began.elapsed())).min(poll);
         }
-        (!wait.is_zero() && !is_due(results, bytes_min)).then_some(wait)
+        (!wait.is_zero()).then_some(wait)
     }
 }
 

@@ -116,19 +116,16 @@ impl SessionPartitions {
         }
     }
 
-    /// Records the response for the due partitions, and moves those that returned records to the
-    /// end of the order. Returns, for each, whether the response must include it.
-    pub fn record_sent(&mut self, response: impl IntoIterator<Item = SentState>) -> Vec<bool> {
-        let record = |(position, sent): (&u32, SentState)| {
-            let cached = &mut self.all[*position as usize];
-            let is_included = cached.differs_from(&sent);
-            cached.remember(&sent);
-            if sent.bytes > 0 {
-                cached.rank = self.next_rank;
-                self.next_rank += 1;
-            }
-            is_included
-        };
-        self.due.iter().zip(response).map(record).collect()
+    /// Records the response for the due partition at `slot`, and moves the partition to the end of
+    /// the order if it returned records. Returns whether the response must include it.
+    pub fn record_sent(&mut self, slot: usize, sent: &SentState) -> bool {
+        let cached = &mut self.all[self.due[slot] as usize];
+        let is_included = cached.differs_from(sent);
+        cached.remember(sent);
+        if sent.bytes > 0 {
+            cached.rank = self.next_rank;
+            self.next_rank += 1;
+        }
+        is_included
     }
 }

@@ -16,14 +16,17 @@ use metadata::TopicId;
 use protocol::fetch::FetchRequestView;
 use protocol::{ErrorCode, Uuid};
 use replica::{ReadLimits, ReadPart, ReadResult};
-use runtime::time::{Instant, timeout};
+use runtime::collections::HashSet;
+use runtime::time::{Instant, sleep_until};
 use server::{MemoryPermit, Reply};
 
 use self::plan::{Fetcher, PartitionResponse, Plan, pace, prepare, read_limits, withhold_revoked};
 use self::response::{over_quota, reject_request, sent, session_error, write_response};
 use crate::error_codes::KafkaCode;
 use crate::fetch::response_budget::ResponseBudget;
-use crate::fetch::{CachedPartition, FetchContext, Fetched, LongPoll, PartitionKey, Partitions};
+use crate::fetch::{
+    CachedPartition, FetchContext, Fetched, LongPoll, PartitionKey, Partitions, SessionPartitions,
+};
 use crate::rejections;
 use crate::request_context::{RequestContext, is_login_expired};
 
@@ -128,6 +131,12 @@ async fn read<'a>(
                 false => session.set_watch(None),
             }
             session.select_due();
+            // A consumer that keeps up begins with nothing to plan or read.
+            if waits && failed_before.is_none() && session.due().is_empty() {
+                failed_before = Some(HashSet::default());
+                wait_for_change(ctx, session, limits.deadline, &mut now).await;
+                continue;
+            }
         }
         let mut plan = prepare(ctx, fetcher, context).await;
         // As in Kafka, a partition that was unknown from the start does not end the wait for the
@@ -150,14 +159,28 @@ async fn read<'a>(
             return Some((plan, budget?));
         };
         session.record_unsent(plan.results.iter().map(|it| sent(it, limits.read_committed)));
-        let watch = session.watch().expect("only a session with a watch waits here");
-        match select(pin!(ctx.connection.gone()), pin!(timeout(wait, watch.changed()))).await {
-            Either::Left(_) => return Some((plan, budget?)),
-            // `now` stays, so that a new record does not wait for the renewal of the watch.
-            Either::Right((Ok(()), _)) => {}
-            Either::Right((Err(_), _)) => now = Instant::now(),
+        if !wait_for_change(ctx, session, Instant::now() + wait, &mut now).await {
+            return Some((plan, budget?));
         }
     }
+}
+
+/// Returns false if the connection has ended. Only the deadline advances `now`, so that a new record
+/// does not wait for the renewal of the watch.
+async fn wait_for_change(
+    ctx: &RequestContext,
+    session: &SessionPartitions,
+    deadline: Instant,
+    now: &mut Instant,
+) -> bool {
+    let watch = session.watch().expect("only a session with a watch waits here");
+    let (changed, expired) = (pin!(watch.changed()), pin!(sleep_until(deadline)));
+    match select(pin!(ctx.connection.gone()), select(changed, expired)).await {
+        Either::Left(_) => return false,
+        Either::Right((Either::Left(_), _)) => {}
+        Either::Right((Either::Right(_), _)) => *now = Instant::now(),
+    }
+    true
 }
 
 fn fill_in(responses: &mut [PartitionResponse], read: Vec<ReadResult>, version: i16) {

@@ -14,6 +14,10 @@ use std::rc::Rc;
 use std::task::{Poll, Waker};
 
 use metadata::PartitionId;
+use smallvec::SmallVec;
+
+/// The partitions that have changed. At a low rate there is one, which needs no allocation.
+pub type Changes = SmallVec<[PartitionId; 1]>;
 
 /// Queue capacity that is kept while no fetch waits.
 const FETCH_SIGNALS_KEPT: usize = 16;
@@ -99,7 +103,7 @@ pub struct FetchSignal {
     number: u64,
     fired: Cell<bool>,
     /// The partitions that have fired it; `None` if the waiter does not need them.
-    changes: Option<RefCell<Vec<PartitionId>>>,
+    changes: Option<RefCell<Changes>>,
     waker: RefCell<Option<Waker>>,
 }
 
@@ -123,7 +127,7 @@ impl FetchSignal {
     }
 
     /// Resets the signal, and returns the partitions that have fired it.
-    pub fn take_changes(&self) -> Vec<PartitionId> {
+    pub fn take_changes(&self) -> Changes {
         self.fired.set(false);
         self.changes.as_ref().map(RefCell::take).unwrap_or_default()
     }
@@ -293,7 +297,7 @@ mod tests {
             w.forget(&newer);
             w.wake_fetches();
             w.wake_fetches();
-            assert_eq!(older.take_changes(), [PARTITION]);
+            assert_eq!(older.take_changes()[..], [PARTITION]);
             assert!(!older.fired.get() && !newer.fired.get());
         }
     }

@@ -18,7 +18,7 @@ use runtime::shards::ShardId;
 use runtime::task::{self, Class, Task};
 
 use crate::partitions::table::Partitions;
-use crate::partitions::waiters::FetchSignal;
+use crate::partitions::waiters::{Changes, FetchSignal};
 use crate::read::part::ReadPart;
 use crate::read::watcher::{WatchId, Watcher};
 
@@ -137,7 +137,7 @@ impl Subscription {
     }
 
     /// The partitions that have changed since the last call.
-    pub fn take_changes(&self) -> Vec<PartitionId> {
+    pub fn take_changes(&self) -> Changes {
         self.signal.take_changes()
     }
 }

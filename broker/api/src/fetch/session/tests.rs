@@ -31,7 +31,7 @@ fn next_request(sessions: &mut FetchSessions, id: i32) -> FetchContext {
 fn respond(sessions: &mut FetchSessions, context: FetchContext, sent: &[SentState]) -> Vec<bool> {
     let FetchContext::Incremental { id, mut partitions } = context else { panic!("{context:?}") };
     partitions.select_due();
-    let included = partitions.record_sent(sent.iter().copied());
+    let included = (0..).zip(sent).map(|(slot, sent)| partitions.record_sent(slot, sent)).collect();
     sessions.give_back(id, partitions);
     included
 }

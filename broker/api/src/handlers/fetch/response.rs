@@ -104,17 +104,19 @@ fn update_session(
         ctx.claim_fetch_session_slots();
     }
     let (mut sessions, now_ms) = ctx.fetch_sessions();
-    let states = results.iter().map(|response| sent(response, read_committed));
     let session_id = match context {
         FetchContext::Sessionless(_) => 0,
         FetchContext::Incremental { id, mut partitions } => {
-            let mut included = partitions.record_sent(states).into_iter();
+            let mut slot = 0;
+            results.retain(|response| {
+                slot += 1;
+                partitions.record_sent(slot - 1, &sent(response, read_committed))
+            });
             sessions.give_back(id, partitions);
-            results.retain(|_| included.next().unwrap_or(true));
             id
         }
         FetchContext::Full { partitions, uses_topic_ids } => {
-            let all: Vec<SentState> = states.collect();
+            let all: Vec<SentState> = results.iter().map(|it| sent(it, read_committed)).collect();
             let holder = ctx.requester().holder_of("");
             sessions.create(holder, partitions, &all, uses_topic_ids, now_ms, runtime::random::u64)
         }
