@@ -74,7 +74,12 @@ impl Principal {
     /// The `user` of the quotas that apply. Quotas have no principal types, so a local user keeps
     /// its type, and so does a network user whose name could be mistaken for such a result.
     pub fn quota_user(&self) -> &str {
-        let uid = self.0.trim_start_matches("User:").strip_prefix("Local:");
+        // Every request comes here, and `trim_start_matches` would build a substring searcher.
+        let mut rest = self.as_str();
+        while let Some(name) = rest.strip_prefix("User:") {
+            rest = name;
+        }
+        let uid = rest.strip_prefix("Local:");
         let is_uid = |text: &str| !text.is_empty() && text.bytes().all(|b| b.is_ascii_digit());
         if uid.is_some_and(is_uid) { self.as_str() } else { self.name() }
     }

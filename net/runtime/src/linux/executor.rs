@@ -392,8 +392,6 @@ impl Executor {
         if self.spin_ns > 0 {
             let (began, has_work) = (now, self.spin(reactor, &mut now));
             self.load.spin_ns.fetch_add(now - began, Ordering::Relaxed);
-            self.stalls.borrow_mut().spun(now - began);
-            self.stalls.borrow_mut().resume(now);
             if has_work {
                 return;
             }
@@ -414,14 +412,14 @@ impl Executor {
     /// Spins until an event arrives (true) or the spin time is over, and keeps `now` current.
     fn spin(&self, reactor: &Reactor, now: &mut u64) -> bool {
         let is_committing = Shard::with(|it| it.is_some_and(|it| it.threads.commit.is_busy()));
-        // In the real-time class, the shard would starve the kernel threads that end the write.
-        if is_committing && self.realtime.is_raised() {
-            return false;
-        }
         let shares_cpu = is_committing && HELPER_CPUS.with_borrow(Vec::is_empty);
         let next = self.timers.next_ns();
         let end = next.min(*now + self.spin_ns);
         while *now < end {
+            // In the real-time class, the shard would starve the kernel threads that end the write.
+            if is_committing && self.realtime.is_raised() {
+                return false;
+            }
             self.shared_streams.wake_due();
             if self.has_ready() || reactor.poll() || self.has_events(reactor) {
                 return true;
@@ -433,6 +431,7 @@ impl Executor {
                 false => std::hint::spin_loop(),
             }
             *now = now_ns();
+            self.stalls.borrow_mut().spun_until(*now);
         }
         next <= end
     }

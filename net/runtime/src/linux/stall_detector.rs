@@ -35,14 +35,18 @@ impl StallDetector {
         StallDetector { load, since_ns: u64::MAX, cpu_sample_ns: 0, unsampled_ns: 0, limiter }
     }
 
-    /// Begins a stretch after a sleep or a spin.
+    /// Begins a stretch after a sleep.
     pub fn resume(&mut self, now_ns: u64) {
         self.since_ns = now_ns;
     }
 
-    /// Excludes a spin from the CPU time of the next stall.
-    pub fn spun(&mut self, spin_ns: u64) {
-        self.unsampled_ns += spin_ns;
+    /// Begins a stretch after a round of polling that found nothing. The CPU clock is read early
+    /// here, so that the request which ends the polling does not wait for that system call.
+    pub fn spun_until(&mut self, now_ns: u64) {
+        self.unsampled_ns += now_ns.saturating_sub(std::mem::replace(&mut self.since_ns, now_ns));
+        if self.unsampled_ns >= CPU_SAMPLE_INTERVAL_NS / 2 {
+            (self.cpu_sample_ns, self.unsampled_ns) = (self.load.cpu_ns(), 0);
+        }
     }
 
     /// Ends the stretch in which `activity` ran, and begins the next.

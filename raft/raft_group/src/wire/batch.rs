@@ -12,6 +12,9 @@ use super::format::{
 use crate::group_log::{checksum_of, kind_of};
 use crate::{Membership, RaftGroupId};
 
+/// Room for one message with a few entries, so that the usual batch allocates once.
+const FIRST_TAIL_BYTES: usize = 192;
+
 /// Messages for the replicas on one shard of one node, batched into one RPC body.
 #[derive(Default)]
 pub struct MessageBatch {
@@ -36,6 +39,7 @@ impl MessageBatch {
     /// If the message type is local to a replica. `raft` never passes those to a transport.
     pub fn push(&mut self, raft_group: RaftGroupId, message: &Message) {
         if self.messages == 0 {
+            self.tail.reserve(FIRST_TAIL_BYTES);
             self.tail.put_u8(VERSION);
         }
         self.messages += 1;
@@ -134,7 +138,7 @@ impl MessageBatch {
     pub fn take_body(&mut self) -> (Vec<Bytes>, u32) {
         let mut batch = std::mem::take(self);
         if !batch.tail.is_empty() {
-            let tail = batch.tail.split().freeze();
+            let tail = std::mem::take(&mut batch.tail).freeze();
             batch.push_piece(tail, None);
         }
         (batch.pieces, batch.sum)
