@@ -30,8 +30,8 @@ use crate::{EntryKind, FrameLog, RaftGroupId, RaftShard};
 const UNREAD: &[u8] = b"unread";
 /// The commit of a larger entry is sent at once.
 const ENTRY_BYTES_MAX: usize = 32 << 10;
-/// A reader counts for this many ticks, which outlasts the usual wait of a fetch.
-const READER_TICKS: u32 = 200;
+/// A reader counts for this many ticks, which outlasts a fetch's wait: 10 s with latency tuning.
+const READER_TICKS: u32 = 1_000;
 
 /// One replica's state of the notices of its group.
 #[derive(Default)]
@@ -73,13 +73,18 @@ impl CommitNotices {
 
 impl Group {
     /// Records whether the sender of an append response has readers.
-    pub(crate) fn note_readers(&mut self, response: &Message) {
+    pub(crate) fn note_readers(&mut self, response: &Message, out: &mut Outbox) {
         if response.get_msg_type() == MessageType::MsgAppendResponse && self.is_leader() {
             let followers = &mut self.notices.followers;
             if !followers.contains_key(&response.from) {
                 followers.retain(|id, _| self.raft.prs().get(*id).is_some());
             }
-            followers.entry(response.from).or_default().is_unread = response.context == UNREAD;
+            let follower = followers.entry(response.from).or_default();
+            follower.is_unread = response.context == UNREAD;
+            // Another follower's response may have committed the entry that a new reader waits for.
+            if !follower.is_unread && follower.withheld.is_some() {
+                out.notices.prompt.push(self.id);
+            }
         }
     }
 

@@ -40,7 +40,7 @@ impl Group {
             return Ok(Ok(()));
         }
         self.note_response(&message);
-        self.note_readers(&message);
+        self.note_readers(&message, out);
         self.note_unneeded(&message);
         self.withdraw_acknowledgements(&message);
         let withdrawal = self.verify_heartbeat(&mut message);

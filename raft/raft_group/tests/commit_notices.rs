@@ -46,6 +46,18 @@ fn a_small_entry_takes_four_messages_and_one_more_for_a_follower_with_readers() 
 }
 
 #[test]
+fn a_new_reader_gets_its_first_entry_promptly_whichever_follower_responds_first() {
+    for follower in [2, 3] {
+        with_three(Duration::MAX, move |mut cluster| {
+            commit(&mut cluster, "a");
+            cluster.at(follower).shard.note_reader(GROUP);
+            commit(&mut cluster, "b");
+            assert_eq!(cluster.at(follower).applied_text().concat(), "ab");
+        });
+    }
+}
+
+#[test]
 fn followers_that_allow_no_delay_are_notified_of_each_commit() {
     with_three(Duration::ZERO, |mut cluster| {
         assert_eq!(commit(&mut cluster, "a"), 6);
