@@ -181,18 +181,8 @@ impl Health {
     }
 }
 
-/// `store confirm` ends a conflict too, but gives up records, which no step's command may do.
-fn finding(problem: Problem) -> Finding {
-    let mut finding = Finding::new(problem.kind, problem.message, problem.affected);
-    if finding.kind == "store-conflict" {
-        let command = "millrace cluster health --wait 600";
-        finding.next_step = Some(format!(
-            "stop this cluster if it is a clone; otherwise bring its current store back, or confirm \
-             the store as the problem says, and wait with `{command}`"
-        ));
-        finding.command = Some(command.to_owned());
-    }
-    finding
+fn finding(Problem { kind, message, affected }: Problem) -> Finding {
+    Finding::of_node(kind, message, affected)
 }
 
 #[cfg(test)]

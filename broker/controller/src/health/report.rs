@@ -63,6 +63,19 @@ impl Finding {
         Finding { kind: kind.into(), message, affected, ..Finding::default() }
     }
 
+    /// A finding that a node has reported, with the next step if its kind has one.
+    pub fn of_node(kind: String, message: String, affected: Vec<String>) -> Finding {
+        let finding = Finding::new(kind, message, affected);
+        if finding.kind != "store-conflict" {
+            return finding;
+        }
+        // `store confirm` ends a conflict too, but gives up records, which no step's command may do.
+        finding.with(&Step::wait_after(
+            "stop this cluster if it is a clone; otherwise bring its current store back, or confirm \
+             the store as the problem says",
+        ))
+    }
+
     /// A finding whose message counts and names its subjects, if there are any.
     pub fn listing(kind: &str, title: &str, affected: Vec<String>) -> Option<Finding> {
         let message = format!("{title} ({}): {}", affected.len(), examples(&affected));
