@@ -12,7 +12,7 @@ use super::nodes::{self, with_cluster};
 use super::rdkafka::{Rdkafka, WAITS};
 use super::results::{LatencyWindow, Point, Results, Throughput};
 use super::{Stack, echo, failover, markdown, throughput};
-use crate::scenarios::{Settings, Stage, warm_up};
+use crate::scenarios::{Settings, Stage, warm_up, warm_up_wal};
 use crate::systems::{Cluster, Durability, KafkaThreads, Place, System};
 use crate::{device, host, loopback};
 
@@ -196,6 +196,7 @@ impl<'a> Session<'a> {
         let Request { place, settings, durabilities, .. } = request;
         let mut stage = Stage::new(cluster, system, Durability::Memory, settings, place)?;
         warm_up(&mut stage, settings.warm_up_of(system)).context("warming up")?;
+        warm_up_wal(&mut stage).context("warming up")?;
         let mut stacks: Vec<Stack> = request.stacks_on(Some(system)).collect();
         if self.is_reversed {
             stacks.reverse();
