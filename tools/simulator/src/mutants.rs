@@ -3,9 +3,11 @@
 //! Each mutant is one wrong line in the node ([`Mutant`]). It runs the same seeds as the
 //! correct node until one fails. A mutant that survives them all reveals a missing check.
 
+use crate::cluster::plan::{Client, Fault, Plan};
 use crate::cluster::{self, Feature, Features};
 use crate::seeds;
 use runtime::Mutant;
+use runtime::sim::World;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 /// A mutant must be caught within this many seeds.
@@ -19,20 +21,43 @@ pub struct MutantSpec {
     cluster: bool,
     /// The features of the cluster runs that hunt it. Omitting all others keeps hunts short.
     features: &'static [Feature],
+    /// Whether a cluster's plan is likely to reach the defect. The hunt skips other seeds.
+    suits: fn(&Plan) -> bool,
 }
 
 impl MutantSpec {
     const fn with(self, features: &'static [Feature]) -> MutantSpec {
         MutantSpec { features, ..self }
     }
+
+    const fn when(self, suits: fn(&Plan) -> bool) -> MutantSpec {
+        MutantSpec { suits, ..self }
+    }
+
+    fn suits_seed(&self, seed: u64) -> bool {
+        (self.suits)(&Plan::draw(&World::with_seed(seed), Features::of(self.features)))
+    }
+}
+
+fn reassigns(plan: &Plan) -> bool {
+    plan.clients.contains(&Client::Reassigner) && plan.rounds > 0
+}
+
+fn creates_topics_under_faults(plan: &Plan) -> bool {
+    plan.clients.contains(&Client::Churn) && plan.rounds > 1
+}
+
+fn crashes_at_a_vote(plan: &Plan) -> bool {
+    let causes_elections = plan.kinds.iter().any(|it| matches!(it, Fault::Kill | Fault::PowerCut));
+    plan.voters_crash() && causes_elections && plan.rounds > 1
 }
 
 const fn mutant(id: Mutant, defect: &'static str) -> MutantSpec {
-    MutantSpec { id, defect, cluster: false, features: &[] }
+    MutantSpec { id, defect, cluster: false, features: &[], suits: |_| true }
 }
 
 const fn in_cluster(id: Mutant, defect: &'static str) -> MutantSpec {
-    MutantSpec { id, defect, cluster: true, features: &[] }
+    MutantSpec { id, defect, cluster: true, features: &[], suits: |_| true }
 }
 
 pub const ALL: &[MutantSpec] = &[
@@ -116,15 +141,18 @@ pub const ALL: &[MutantSpec] = &[
         .with(&[Feature::Compaction]),
     in_cluster(Mutant::RelayOmitsChanges, "the metadata leader does not pass on new leaders")
         .with(&[Feature::RelayedLeaders]),
-    in_cluster(Mutant::StraysStay, "stray directories of deleted topics are kept"),
+    in_cluster(Mutant::StraysStay, "stray directories of deleted topics are kept")
+        .when(creates_topics_under_faults),
     in_cluster(Mutant::ReplicasDiffer, "a replica has another leader epoch in its segments"),
     in_cluster(Mutant::CommittedWithoutMajority, "a leader commits entries that only it has"),
     in_cluster(Mutant::FollowerSkipsItsDisk, "a follower acknowledges entries before syncing them"),
     in_cluster(
         Mutant::MinInSyncNotWaitedFor,
         "a majority is enough where all replicas must have it",
-    ),
-    in_cluster(Mutant::VoteBeforeDurable, "a vote is given before it is durable"),
+    )
+    .when(Plan::all_in_sync),
+    in_cluster(Mutant::VoteBeforeDurable, "a vote is given before it is durable")
+        .when(crashes_at_a_vote),
     in_cluster(Mutant::VoteForgotten, "a replica forgets its vote on restart"),
     in_cluster(Mutant::OldVoteCounts, "a vote of an old term elects a leader"),
     in_cluster(Mutant::FollowerAppliesTooMuch, "a follower applies one entry more than committed"),
@@ -136,21 +164,26 @@ pub const ALL: &[MutantSpec] = &[
     in_cluster(
         Mutant::MetadataNotWaitedFor,
         "batches of a partition that is not known are dropped",
-    ),
+    )
+    .when(creates_topics_under_faults),
     in_cluster(Mutant::SnapshotWithoutData, "a lagging replica takes the index without the data"),
     in_cluster(Mutant::CopyForgetsProducers, "a copy has only the producers of its own batches")
         .with(&[Feature::Tiered, Feature::Balancing]),
-    in_cluster(Mutant::OtherReplicasNotRead, "a corrupt batch is not read from another replica"),
+    in_cluster(Mutant::OtherReplicasNotRead, "a corrupt batch is not read from another replica")
+        .when(Plan::one_rots),
     in_cluster(Mutant::DamageStays, "a corrupt segment is not repaired"),
-    in_cluster(Mutant::MissingCountsAsDeleted, "a replica treats lost segments as deleted"),
+    in_cluster(Mutant::MissingCountsAsDeleted, "a replica treats lost segments as deleted")
+        .when(Plan::one_rots),
     in_cluster(Mutant::ArrivalNotAwaited, "a shard skips the batches of an arriving partition")
         .with(&[Feature::Balancing]),
     mutant(Mutant::HandOverNotCheckpointed, "no checkpoint has a partition that changed shards"),
-    in_cluster(Mutant::SealedTakesBatches, "a partition accepts batches while changing groups"),
+    in_cluster(Mutant::SealedTakesBatches, "a partition accepts batches while changing groups")
+        .when(reassigns),
     in_cluster(
         Mutant::MovedBeforeItsEnd,
         "a partition moves to replicas that lack its last batches",
-    ),
+    )
+    .when(reassigns),
     in_cluster(
         Mutant::RetryWindowIgnored,
         "producer state is evicted while its producer may retry",
@@ -332,7 +365,7 @@ pub fn hunt(mutant: &MutantSpec, seeds: impl Iterator<Item = u64>) -> HuntResult
     choose(Some(mutant.id));
     let mut tried = 0;
     let mut caught_by = None;
-    for seed in seeds {
+    for seed in seeds.filter(|seed| mutant.suits_seed(*seed)) {
         tried += 1;
         let scenario = |seed| match mutant.cluster {
             true => cluster::run_with(seed, Features::of(mutant.features)),

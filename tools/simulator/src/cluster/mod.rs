@@ -43,7 +43,7 @@ mod lost_transactions;
 mod member;
 mod modern;
 mod partition_view;
-mod plan;
+pub mod plan;
 mod planned_work;
 mod polling;
 mod processor;
