@@ -11,7 +11,7 @@ const GLOMMIO_VARIABLE: &str = "MILLRACE_GLOMMIO_BIN";
 
 pub fn run(args: &[String]) -> Result<bool> {
     let (profiles, args) = step::take_option(args, "--profile")?;
-    let profile = profiles.last().map_or("dist", String::as_str);
+    let profile = profiles.last().map_or(broker::DIST, String::as_str);
     let has = |option: &str| args.iter().any(|arg| arg.split('=').next() == Some(option));
     if has("--c-client") {
         ensure!(args.len() == 1, "--c-client takes no other option than --profile");
@@ -27,7 +27,13 @@ pub fn run(args: &[String]) -> Result<bool> {
         benches.env(GLOMMIO_VARIABLE, glommio);
     }
     if !["--bootstrap", "--redraw", "--help"].into_iter().any(has) {
-        benches.env(broker::BINARY_VARIABLE, broker::given_or_built(profile)?);
+        // The glommio build is not trained, so neither is the one that it is compared with.
+        let binary = match has("--backends") && std::env::var_os(broker::BINARY_VARIABLE).is_none()
+        {
+            true => broker::build(profile, &[])?,
+            false => broker::given_or_built(profile)?,
+        };
+        benches.env(broker::BINARY_VARIABLE, binary);
     }
     step::succeeds(benches.args(&args))
 }

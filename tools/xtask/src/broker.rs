@@ -1,6 +1,6 @@
 //! Builds the `millrace` binary for the tasks that run it.
 
-use crate::step;
+use crate::{pgo, step};
 use anyhow::{Context, Result};
 use std::os::unix::process::CommandExt;
 use std::path::PathBuf;
@@ -11,6 +11,8 @@ pub const BINARY_VARIABLE: &str = "MILLRACE_BIN";
 
 /// Optimized, and quick to rebuild after an edit.
 pub const INCREMENTAL: &str = "incremental";
+/// For packages and published figures.
+pub const DIST: &str = "dist";
 
 #[derive(clap::Args)]
 pub struct Args {
@@ -28,16 +30,32 @@ pub fn run(args: &[String]) -> Result<bool> {
 pub fn given_or_built(profile: &str) -> Result<PathBuf> {
     match std::env::var_os(BINARY_VARIABLE) {
         Some(binary) => Ok(std::path::absolute(binary)?),
+        None if profile == DIST => build_trained(),
         None => build(profile, &[]),
+    }
+}
+
+/// A `dist` build with profile-guided optimization, or without it where the host cannot train.
+fn build_trained() -> Result<PathBuf> {
+    match pgo::Tools::find() {
+        Ok(tools) => tools.build(),
+        Err(lack) => {
+            eprintln!("xtask: building without profile-guided optimization: {lack:#}");
+            build(DIST, &[])
+        }
     }
 }
 
 /// A debug build is that of the tests. An optimized one has only the features of an install.
 pub fn build(profile: &str, options: &[&str]) -> Result<PathBuf> {
+    step::must(cargo_build(profile).args(options))?;
+    let folder = if profile == "dev" { "debug" } else { profile };
+    Ok(step::target_dir().join(folder).join("millrace"))
+}
+
+pub fn cargo_build(profile: &str) -> Command {
     let mut build = step::cargo();
     build.args(["build", "--locked", "--package", "millrace", "--profile", profile]);
     build.arg("--bin=millrace").args((profile == "dev").then_some(step::UNIFY));
-    step::must(build.args(options))?;
-    let folder = if profile == "dev" { "debug" } else { profile };
-    Ok(step::target_dir().join(folder).join("millrace"))
+    build
 }

@@ -18,6 +18,7 @@ mod dist;
 mod fuzz;
 mod generate;
 mod host;
+mod pgo;
 mod proto_doc;
 mod sim;
 mod step;

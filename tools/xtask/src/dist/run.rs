@@ -37,7 +37,7 @@ pub fn run(args: &Args) -> Result<bool> {
     );
     let built = match &args.binary {
         Some(binary) => std::path::absolute(binary)?,
-        None => broker::given_or_built("dist")?,
+        None => broker::given_or_built(broker::DIST)?,
     };
     let out = std::path::absolute(args.out.clone().unwrap_or(step::target_dir().join("dist")))?;
     let work = step::target_dir().join("dist-staging");
