@@ -46,8 +46,10 @@ impl FormatVersion {
     /// Adds the frames, records, objects and peer calls that `docs/operate/upgrades.md` lists under
     /// version 12.
     pub const V12: FormatVersion = FormatVersion(12);
+    /// Adds extents on nodes with several drives, and stubs for the runs that no voter can supply.
+    pub const V13: FormatVersion = FormatVersion(13);
     /// The highest version that this build reads and writes.
-    pub const LATEST: FormatVersion = FormatVersion::V12;
+    pub const LATEST: FormatVersion = FormatVersion::V13;
 }
 
 impl From<KeyFormat> for FormatVersion {
