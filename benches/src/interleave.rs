@@ -11,7 +11,7 @@ use crate::limits::Probes;
 use crate::report::number;
 use crate::sample::Sample;
 use crate::scenarios::{
-    OWN, SHARED, Settings, Stage, run_own, run_shared, run_topics, warm_up, warm_up_wal,
+    OWN, SHARED, Settings, Stage, run_own, run_shared, run_topics, warm_up_new_nodes,
 };
 use crate::systems::{Cluster, Durability, KafkaThreads, Place, Remote, System};
 
@@ -153,8 +153,7 @@ fn run_on_nodes(
     let (place, settings) = (&plan.place, &plan.settings);
     cluster.ready()?;
     let mut stage = Stage::new(cluster, system, Durability::Memory, settings, place)?;
-    warm_up_wal(&mut stage).context("warming up")?;
-    warm_up(&mut stage, settings.warm_up_of(system)).context("warming up")?;
+    warm_up_new_nodes(&mut stage).context("warming up")?;
     for &number in scenarios {
         for &durability in &plan.durabilities {
             eprintln!("  scenario {number}, {durability:?}");

@@ -49,4 +49,4 @@ mod warm_up;
 pub use list::{OWN, REMOTE, SHARED, run_own, run_shared, title};
 pub use own_node::scrape as scrape_metrics;
 pub use stage::{Settings, Stage};
-pub use warm_up::{warm_up, warm_up_wal};
+pub use warm_up::{warm_up, warm_up_new_nodes};

@@ -51,10 +51,10 @@ pub fn warm_up(stage: &mut Stage<'_>, seconds: f64) -> Result<()> {
     Ok(())
 }
 
-/// Writes through the WAL of a new Millrace node until it has all its files.
-pub fn warm_up_wal(stage: &mut Stage<'_>) -> Result<()> {
+/// [`warm_up`] for new nodes. Millrace first writes through its WAL until it has all its files.
+pub fn warm_up_new_nodes(stage: &mut Stage<'_>) -> Result<()> {
     if stage.system == System::Millrace && !stage.cluster.is_remote() {
         ingest::fill_through_wal(stage, "warm-up", WAL_BYTES)?;
     }
-    Ok(())
+    warm_up(stage, stage.settings.warm_up_of(stage.system))
 }

@@ -12,7 +12,7 @@ use super::nodes::{self, with_cluster};
 use super::rdkafka::{Rdkafka, WAITS};
 use super::results::{LatencyWindow, Point, Results, Throughput};
 use super::{Stack, echo, failover, markdown, throughput};
-use crate::scenarios::{Settings, Stage, warm_up, warm_up_wal};
+use crate::scenarios::{Settings, Stage, warm_up_new_nodes};
 use crate::systems::{Cluster, Durability, KafkaThreads, Place, System};
 use crate::{device, host, loopback};
 
@@ -195,8 +195,7 @@ impl<'a> Session<'a> {
         let request = self.request;
         let Request { place, settings, durabilities, .. } = request;
         let mut stage = Stage::new(cluster, system, Durability::Memory, settings, place)?;
-        warm_up(&mut stage, settings.warm_up_of(system)).context("warming up")?;
-        warm_up_wal(&mut stage).context("warming up")?;
+        warm_up_new_nodes(&mut stage).context("warming up")?;
         let mut stacks: Vec<Stack> = request.stacks_on(Some(system)).collect();
         if self.is_reversed {
             stacks.reverse();

@@ -12,7 +12,7 @@ use crate::host::wait_for_idle_device;
 use crate::load::{Engine, NEVER_NS, Window, beside};
 use crate::sample::Sample;
 use crate::scenarios::tiered::store_in_memory;
-use crate::scenarios::{Settings, ping, warm_up, warm_up_wal};
+use crate::scenarios::{Settings, ping, warm_up_new_nodes};
 use crate::systems::{Cluster, Durability, Place, System};
 
 pub const SCENARIO: u8 = 25;
@@ -47,8 +47,7 @@ pub fn run(
 
 fn run_all(site: &mut Site<'_>, levels: &[Durability], settings: &Settings) -> Result<Vec<Sample>> {
     let mut stage = site.stage(Durability::Memory, settings)?;
-    warm_up_wal(&mut stage)?;
-    warm_up(&mut stage, settings.warm_up_of(site.system))?;
+    warm_up_new_nodes(&mut stage)?;
     let mut samples = Vec::new();
     for &level in levels {
         samples.push(measure(site, Neighbour::Nothing, level, settings)?);
