@@ -156,6 +156,8 @@ async fn perform(
         let limit = format!("has at most {ARGUMENTS_MAX} arguments and cannot be validated alone");
         return Err(invalid(format!("An operation on a link {limit}.")));
     }
+    // The preparations read this shard's image, and clients do not retry their errors.
+    cluster.refresh_image().await?;
     let (links, name) = (&cluster.shard().links, requested.resource_name.to_string());
     let arguments = || {
         let all = requested.configs.iter();

@@ -70,6 +70,16 @@ impl Cluster<'_> {
         self.0.shard.image()
     }
 
+    /// Waits until this shard's image has every change that was committed before the call.
+    pub async fn refresh_image(&self) -> Result<(), CommitError> {
+        self.change_metadata(|_| Change { records: Vec::new(), response: () }).await?;
+        let publish = |there: Rc<ApiShard>| async move {
+            there.cluster.metadata_writer.publish_metadata().await
+        };
+        self.0.shard.on(METADATA_SHARD, publish).await;
+        Ok(())
+    }
+
     /// The services of this shard.
     pub fn shard(&self) -> &Rc<ApiShard> {
         &self.0.shard

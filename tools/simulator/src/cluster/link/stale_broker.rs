@@ -65,6 +65,22 @@ pub async fn run(cluster: Rc<Cluster>) {
     }
     assert!(rules.as_ref().is_err_and(|it| it.contains("do not agree")), "{rules:?}");
     assert_eq!(exists(&mut client, leader, &acl("copied.new")).await, Some(true));
+    change_a_deleted_link(&cluster, leader, stale).await;
+}
+
+/// A node that is cut off must not reject a change because of a link that only it still has.
+async fn change_a_deleted_link(cluster: &Rc<Cluster>, leader: usize, stale: usize) {
+    for other in [SYNCER, leader] {
+        cluster.world.cut(&cluster.nodes[other], &cluster.nodes[stale]);
+    }
+    insist(&mut Client::with_bootstrap(cluster, vec![leader]), RULES, "delete", &[]).await;
+    let mut client = Client::with_bootstrap(cluster, vec![stale]);
+    let heal = async {
+        sleep(Duration::from_secs(1)).await;
+        cluster.world.heal_all();
+    };
+    let (updated, ()) = join(perform(&mut client, RULES, "update", &[]), heal).await;
+    assert!(updated.as_ref().is_err_and(|it| it.contains("does not exist")), "{updated:?}");
 }
 
 /// The syncing node must still reach the broker that is cut off from the metadata leader.
