@@ -263,7 +263,7 @@ impl ReplicaShard {
         let follower = Rc::new(part! { Follower:
             partitions, raft, extent_queues; state: Default::default()
         });
-        let run_replay = Rc::new(part!(RunReplay: shard; state: Default::default()));
+        let run_replay = Rc::new(part!(RunReplay: shard, recovered; state: Default::default()));
         let extent_replay = Rc::new(part! { ExtentReplay:
             maintenance, extent_queues, flusher, applier, run_replay; state: Default::default()
         });

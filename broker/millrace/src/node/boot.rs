@@ -166,8 +166,9 @@ async fn run_shard(boot: &Boot, router: &Rc<Router>, extras: Extras) -> Result<(
     wal.protect_last_write();
     let shard = Shard::new(ShardContext::new(router, boot.node.clone(), data), wal, extras.store);
     shard.replicas.logs.open_file_system().await;
-    shard.replicas.group_host.keep_recovered(hosted.groups).await?;
+    // The logs name the drives from which the groups read their runs.
     shard.replicas.logs.keep_recovered_logs(hosted.logs);
+    shard.replicas.group_host.keep_recovered(hosted.groups).await?;
     shard.replicas.checkpointer.carry(start.carried);
     if let Some(stored) = start.metadata.filter(|_| id == METADATA_SHARD) {
         shard.cluster.metadata_writer.applied().restore(&stored).map_err(BootError::Metadata)?;

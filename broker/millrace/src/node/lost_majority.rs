@@ -151,8 +151,9 @@ pub async fn survey(config: &NodeConfig) -> Result<RecoveryReport, BootError> {
         return Err(BootError::Metadata(text));
     };
     let mut report = build_report(&image, &groups, &logs, cluster_id, config.auto_finalize_format);
+    let drives = super::drives::locate_drives(config).await?;
     for group in &groups {
-        let lost = replica::describe_lost_runs(dir, group).await.into_iter();
+        let lost = replica::describe_lost_runs(&drives, &logs, group).await.into_iter();
         let is_in_group =
             |id| image.placement_by_id(id).is_some_and(|it| it.group == group.raft_group);
         report.damaged.extend(lost.filter_map(|(id, text)| is_in_group(id).then_some(text)));

@@ -11,11 +11,14 @@
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
+use std::rc::Rc;
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
 use context::ShardContext;
+use context::drives::{Drive, Drives};
 use futures_util::future::join_all;
 use local_store::log::{LogError, SegmentPosition, UncommittedExtents, read_extent};
 use metadata::{Image, PartitionId, RaftGroupId};
@@ -26,6 +29,7 @@ use crate::extents::state::ShardExtents;
 use crate::format::entry;
 use crate::format::run_ref::RunRef;
 use crate::partitions::partition::Partition;
+use crate::startup::recovered_logs::{RecoveredLog, RecoveredLogs, checkpointed_drive};
 
 /// The most extents that are read back at a time.
 pub(super) const CONCURRENT_READS_MAX: usize = 16;
@@ -83,6 +87,7 @@ pub(crate) struct RunReplayState {
 /// Recovers the runs that the WAL refers to.
 pub(crate) struct RunReplay {
     pub shard: ShardContext,
+    pub recovered: Rc<RecoveredLogs>,
     pub state: RunReplayState,
 }
 
@@ -97,10 +102,10 @@ impl RunReplay {
         group: &mut RecoveredGroup,
     ) -> Result<BTreeMap<PartitionId, RunsEnd>, LogError> {
         let mut ends = BTreeMap::new();
-        // Extents were written while the node had only its first drive.
-        let drive = self.shard.node.drives.find(None);
-        for together in references(group).chunks(CONCURRENT_READS_MAX) {
-            let reads = together.iter().map(|(.., reference)| read(&drive.path, reference));
+        let references = references(group);
+        let drives = drives_of(&references, &self.shard.node.drives, &self.recovered.logs.borrow());
+        for together in references.chunks(CONCURRENT_READS_MAX) {
+            let reads = together.iter().map(|(.., it)| read(&drives[&it.extent.partition], it));
             for ((index, term, reference), read) in together.iter().zip(join_all(reads).await) {
                 let (index, partition, (payload, loss)) =
                     (*index, reference.extent.partition, read);
@@ -114,7 +119,7 @@ impl RunReplay {
                     Some(Loss::Unreadable(error)) if self.is_alone() => return Err(error),
                     Some(loss) => loss.to_string(),
                 };
-                let dir = drive.path.join(&reference.dir_name);
+                let dir = drives[&partition].path.join(&reference.dir_name);
                 let lost = LostRun { index, partition, payload, dir, cause };
                 self.state.lost.borrow_mut().entry(group.raft_group).or_default().push(lost);
             }
@@ -155,11 +160,16 @@ impl RunReplay {
     }
 }
 
-/// Describes the runs of a recovered group that the drive at `dir` has lost, one per partition.
-pub async fn describe_lost_runs(dir: &Path, group: &RecoveredGroup) -> Vec<(PartitionId, String)> {
-    let mut lost = BTreeMap::new();
-    for (.., reference) in references(group) {
-        if let (_, Some(loss)) = read(dir, &reference).await {
+/// Describes the runs of a recovered group that the drives have lost, one per partition.
+pub async fn describe_lost_runs(
+    drives: &Drives,
+    logs: &BTreeMap<PartitionId, RecoveredLog>,
+    group: &RecoveredGroup,
+) -> Vec<(PartitionId, String)> {
+    let (mut lost, references) = (BTreeMap::new(), references(group));
+    let drives = drives_of(&references, drives, logs);
+    for (.., reference) in references {
+        if let (_, Some(loss)) = read(&drives[&reference.extent.partition], &reference).await {
             let described = || format!("{} ({loss})", reference.dir_name);
             lost.entry(reference.extent.partition).or_insert_with(described);
         }
@@ -175,10 +185,29 @@ fn references(group: &RecoveredGroup) -> Vec<(RaftIndex, Term, RunRef)> {
     group.references().map(decode).collect()
 }
 
+/// The drive of each partition that has a run.
+fn drives_of(
+    references: &[(RaftIndex, Term, RunRef)],
+    drives: &Drives,
+    logs: &BTreeMap<PartitionId, RecoveredLog>,
+) -> BTreeMap<PartitionId, Arc<Drive>> {
+    let mut found = BTreeMap::new();
+    for id in references.iter().map(|(.., reference)| reference.extent.partition) {
+        found.entry(id).or_insert_with(|| checkpointed_drive(drives, logs.get(&id)));
+    }
+    found
+}
+
 /// The payload of a run, and why it is lost if it is. A lost batch gets its header and no records.
-async fn read(drive: &Path, reference: &RunRef) -> (Bytes, Option<Loss>) {
-    let (dir, extent) = (drive.join(&reference.dir_name), &reference.extent);
-    let (found, mut loss) = match read_extent(&dir, extent.start, extent.bytes()).await {
+async fn read(drive: &Drive, reference: &RunRef) -> (Bytes, Option<Loss>) {
+    let (dir, extent) = (drive.path.join(&reference.dir_name), &reference.extent);
+    // A failed drive may hang, and the path of a retired one may lead to its replacement.
+    let read = match drive.is_online() {
+        true => read_extent(&dir, extent.start, extent.bytes()).await,
+        false if drive.is_retired() => Ok(Bytes::new()),
+        false => Err(LogError::Offline { dir }),
+    };
+    let (found, mut loss) = match read {
         Ok(found) => (found, None),
         Err(error) => (Bytes::new(), Some(Loss::Unreadable(error))),
     };

@@ -36,7 +36,7 @@ use crate::partitions::traffic::TrafficCounters;
 use crate::partitions::waiters::Waiters;
 use crate::producers::limiter::ProducerLimiter;
 use crate::spill::spills::Spills;
-use crate::startup::recovered_logs::{RecoveredLog, RecoveredLogs};
+use crate::startup::recovered_logs::{RecoveredLog, RecoveredLogs, checkpointed_drive};
 
 /// The segment store of one shard.
 pub(crate) fn log_store(node: &NodeContext) -> Rc<LogStore> {
@@ -87,16 +87,9 @@ impl LogOpener {
     /// drive at this path.
     pub fn was_checkpointed_on(&self, id: PartitionId, drive: &Path) -> bool {
         let drives = &self.shard.node.drives;
-        let is_there = |log: &RecoveredLog| {
-            let extra = PartitionExtra::decode_any(&log.extra);
-            let listed = extra.expect("recovery has checked the checkpoint").drives;
-            drives.find(listed.map(|it| it.segments)).path == drive
-        };
-        self.recovered
-            .logs
-            .borrow()
-            .get(&id)
-            .is_some_and(|log| !drives.is_several() || is_there(log))
+        self.recovered.logs.borrow().get(&id).is_some_and(|log| {
+            !drives.is_several() || checkpointed_drive(drives, Some(log)).path == drive
+        })
     }
 
     /// Whether a checkpoint listed the partition when the node started, as the copy that the

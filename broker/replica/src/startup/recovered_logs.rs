@@ -6,6 +6,7 @@ use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use context::drives::{Drive, Drives};
 use local_store::checkpoint::LogCheckpoint;
 use local_store::log::LogState;
 use metadata::PartitionId;
@@ -45,6 +46,15 @@ impl RecoveredLogs {
         self.logs.take();
         self.wal_ends.clear();
     }
+}
+
+/// The drive with a partition's segments, and so with the extents that the WAL refers to. A
+/// partition that no checkpoint lists can have extents only from when the node had one drive.
+pub(crate) fn checkpointed_drive(drives: &Drives, log: Option<&RecoveredLog>) -> Arc<Drive> {
+    let listed = log.and_then(|log| {
+        PartitionExtra::decode_any(&log.extra).expect("recovery has checked the checkpoint").drives
+    });
+    drives.find(listed.map(|it| it.segments))
 }
 
 /// Whether `one` is a later state of the log than `other`. The moves between shards decide, because

@@ -33,4 +33,4 @@ pub(super) use monitor::start_monitor;
 pub(super) use opening::open;
 pub(super) use sole_drive::watch_sole_drive;
 pub(super) use streams::{Streams, WalCopies};
-pub(super) use survey::{Survey, locate_streams};
+pub(super) use survey::{Survey, locate_drives, locate_streams};

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 
 use config::NodeConfig;
-use context::drives::Manifest;
+use context::drives::{Drive, DriveState, Drives, Manifest};
 use context::{DataDirError, Formation, data_dir, stream_dir};
 use runtime::fs::{self, File, OpenOptions};
 
@@ -158,4 +158,17 @@ pub(in crate::node) async fn locate_streams(
             streams.map(|stream| (stream, config.data_dir.clone())).collect()
         }
     })
+}
+
+/// The drives of a stopped node that can be read. All others count as retired.
+pub(in crate::node) async fn locate_drives(config: &NodeConfig) -> Result<Drives, BootError> {
+    let drives = Drives::new(config.data_dir.clone(), Vec::new());
+    if let Some(Survey { manifest, dirs, .. }) = Survey::take(config).await? {
+        let known = dirs.into_iter().filter_map(|(dir, candidate)| match candidate {
+            Candidate::Known(id) => Some(Drive::new(id, dir, DriveState::Online, false)),
+            Candidate::Blank | Candidate::Unusable(_) => None,
+        });
+        drives.use_several(known.collect(), Vec::new(), manifest.node_directory);
+    }
+    Ok(drives)
 }
