@@ -143,9 +143,7 @@ pub fn settle(limit: std::time::Duration) {
 
 /// Pins the calling thread, and with it the threads and processes that it starts.
 pub fn pin_to(cpu: usize) -> Result<()> {
-    let mut set = rustix::thread::CpuSet::new();
-    set.set(cpu);
-    rustix::thread::sched_setaffinity(None, &set).with_context(|| format!("pinning to CPU {cpu}"))
+    host_probe::pin_to(&[cpu]).with_context(|| format!("pinning to CPU {cpu}"))
 }
 
 /// Keeps the CPUs out of deep idle states while the file is open, if the host allows it. A

@@ -25,8 +25,7 @@ pub fn measure(broker_cpu: usize, durability: Durability, load: Load<'_>) -> Res
     let (near, far) = UnixStream::pair()?;
     near.set_nonblocking(true)?;
     far.set_nonblocking(true)?;
-    let file = tempfile::NamedTempFile::new_in(load.data)?;
-    let mut sync = device::block_writer(file.path())?;
+    let mut sync = device::block_writer(load.data)?;
     let serve = move || {
         if durability == Durability::Synced {
             return echo(far, sync);

@@ -6,6 +6,7 @@
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
+use host_probe::Pauses;
 use millrace_client::{Client, Delivery, Error, Options, Outcome, ProducerRecord, Start, Topic};
 
 use super::nodes::check_transport;
@@ -14,8 +15,6 @@ use crate::load::Payload;
 
 pub const RECORD_BYTES: usize = 256;
 pub const TIMEOUT: Duration = Duration::from_secs(30);
-/// A poll takes this long only if the thread has lost its CPU, or has a backlog to read.
-const PAUSE_NS_MIN: u64 = 250_000;
 
 /// When each record is due.
 #[derive(Clone, Copy)]
@@ -44,7 +43,7 @@ pub struct Feed {
     sent: u64,
     acknowledged: u64,
     consumed: u64,
-    paused_ns: u64,
+    pauses: Pauses,
     /// The number of the next record in each partition.
     expected: Vec<u64>,
 }
@@ -74,7 +73,7 @@ impl Feed {
             sent: 0,
             acknowledged: 0,
             consumed: 0,
-            paused_ns: 0,
+            pauses: Pauses::default(),
             expected: (0..partitions as u64).collect(),
             pace: Pace { begin_ns: now_ns(), per_second },
         })
@@ -86,7 +85,7 @@ impl Feed {
 
     /// The sum of the long gaps between polls during [`Self::run_until`].
     pub fn paused_ns(&self) -> u64 {
-        self.paused_ns
+        self.pauses.total.as_nanos() as u64
     }
 
     /// The leader of the first partition, as far as the client knows.
@@ -132,7 +131,7 @@ impl Feed {
         loop {
             let (now_ns, open) = (now_ns(), self.sent - self.consumed.min(self.acknowledged));
             let step_ns = now_ns - std::mem::replace(&mut previous_ns, now_ns);
-            self.paused_ns += if step_ns >= PAUSE_NS_MIN { step_ns } else { 0 };
+            self.pauses.record(Duration::from_nanos(step_ns));
             if open == 0 && self.pace.due_ns(self.sent) >= end_ns {
                 return Ok(());
             }

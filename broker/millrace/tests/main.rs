@@ -10,6 +10,7 @@ mod balancing;
 mod behaviours;
 mod broken_batches;
 mod check_config;
+mod check_measure;
 mod client_telemetry;
 mod cluster;
 mod command_line;

@@ -2,12 +2,13 @@
 
 use std::path::PathBuf;
 use std::process::ExitCode;
+use std::time::Duration;
 
 use clap::{ArgGroup, Parser, Subcommand, ValueEnum};
 
 use super::{
-    audit_log, check, check_config, examples, logs, optional, recover, run_cluster, run_node,
-    version,
+    audit_log, check, check_config, examples, logs, measure, optional, recover, run_cluster,
+    run_node, version,
 };
 
 /// Millrace: an event-streaming broker that speaks the Apache Kafka protocol.
@@ -127,6 +128,13 @@ struct CheckArgs {
     data: PathBuf,
     #[command(flatten)]
     options: StartOptions,
+    /// Measure the drives and CPUs instead, in under a minute, and print the latency and rate to
+    /// expect and the settings to change. The node must be stopped.
+    #[arg(long)]
+    measure: bool,
+    /// The longest time for one probe of a drive; tests shorten it.
+    #[arg(long, hide = true, default_value_t = 2000)]
+    window_ms: u16,
     /// Output format.
     #[arg(long, short, value_enum, default_value_t = Output::Table)]
     output: Output,
@@ -152,6 +160,10 @@ pub fn run(commit: &'static str) -> ExitCode {
         Command::Recover(args) => recover::run(args),
         Command::Check(args) => {
             let findings = match &args.options.sources {
+                _ if args.measure => {
+                    let window = Duration::from_millis(args.window_ms.into());
+                    measure::inspect(&args.options, &args.data, window)
+                }
                 ConfigSources { config: None, env: false, .. } => check::inspect(&args.data),
                 _ => check_config::inspect(&args.options),
             };

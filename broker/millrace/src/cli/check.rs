@@ -14,7 +14,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use runtime::shards::{CpuLatency, EXECUTOR, IS_GLOMMIO, IoBackend, Options, Realtime, StartError};
-use serde_json::json;
+use serde_json::{Value, json};
 
 use super::file_access;
 
@@ -48,6 +48,16 @@ pub struct Finding {
     pub level: Level,
     /// The observation and, unless the level is good, the remedy.
     pub text: String,
+}
+
+impl Finding {
+    /// Reads a row of [`to_json`].
+    pub(super) fn from_json(row: &Value) -> Option<Finding> {
+        let levels = [Level::Good, Level::Advice, Level::Fatal];
+        let level = levels.into_iter().find(|level| row["level"] == level.name())?;
+        let subject = row["subject"].as_str()?.to_owned().leak();
+        Some(Finding { subject, level, text: row["text"].as_str()?.to_owned() })
+    }
 }
 
 pub(super) fn good(subject: &'static str, text: impl Into<String>) -> Finding {
@@ -101,7 +111,7 @@ impl Trial {
 }
 
 /// Starts a shard with these options. Returns the error if that fails.
-fn start_error(options: Options) -> Option<StartError> {
+pub(super) fn start_error(options: Options) -> Option<StartError> {
     runtime::shards::run(options, |_: runtime::shards::Context<()>| async {}).err()
 }
 
@@ -137,14 +147,15 @@ fn cpu_latency() -> Finding {
     }
 }
 
+pub(super) fn to_json(findings: &[Finding]) -> Value {
+    let row = |f: &Finding| json!({"subject": f.subject, "level": f.level.name(), "text": f.text});
+    findings.iter().map(row).collect()
+}
+
 /// Prints findings as lines or JSON; returns the exit code.
 pub fn report(findings: &[Finding], as_json: bool) -> i32 {
     if as_json {
-        let rows: Vec<_> = findings
-            .iter()
-            .map(|f| json!({"subject": f.subject, "level": f.level.name(), "text": f.text}))
-            .collect();
-        super::logs::print_result(serde_json::Value::from(rows));
+        super::logs::print_result(to_json(findings));
     } else {
         for f in findings {
             super::logs::print_result(format_args!(
@@ -367,7 +378,7 @@ fn storage(dir: &Path) -> Vec<Finding> {
 }
 
 /// `major:minor` and type of the file system that holds `dir`.
-fn mount_of(dir: &Path) -> Option<(String, String)> {
+pub(super) fn mount_of(dir: &Path) -> Option<(String, String)> {
     let mounts = read("/proc/self/mountinfo")?;
     let mut best: Option<(usize, String, String)> = None;
     for line in mounts.lines() {

@@ -17,4 +17,5 @@ pub(super) const RECOVER: &str = "Examples:
 pub(super) const CHECK: &str = "Examples:
   millrace check --data /var/lib/millrace
   millrace check --config /etc/millrace/server.properties --strict
+  millrace check --measure --data /var/lib/millrace
   millrace check --env --output json";

@@ -18,6 +18,7 @@ mod log_filter;
 mod log_format;
 mod log_queue;
 mod logs;
+mod measure;
 mod memory_plan;
 #[cfg(not(feature = "full"))]
 mod plain;

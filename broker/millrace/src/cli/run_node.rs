@@ -8,6 +8,7 @@ use std::fs;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
 
 use config::NodeConfig;
 use context::NodeContext;
@@ -22,6 +23,9 @@ use crate::node;
 
 /// The file in the data directory that a running node has locked.
 pub(super) const LOCK_FILE: &str = ".lock";
+/// `millrace check` tests the lock by taking it for an instant, which must not fail a start.
+const LOCK_ATTEMPTS: usize = 20;
+const LOCK_RETRY_INTERVAL: Duration = Duration::from_millis(10);
 
 /// A development broker takes no priority over other programs and changes nothing host-wide.
 pub(super) const ORDINARY: &str = "millrace.shards.realtime.priority=0\nmillrace.cpu.latency.us=-2";
@@ -226,13 +230,16 @@ pub(super) fn lock(dir: &Path) -> Result<fs::File, String> {
     fs::create_dir_all(dir).map_err(cannot)?;
     let file = fs::File::options().create(true).truncate(false).write(true).open(&path);
     let file = file.map_err(cannot)?;
-    match file.try_lock() {
-        Ok(()) => Ok(file),
-        Err(_) => Err(format!(
-            "{} is in use by another process; stop it or choose another directory",
-            dir.display()
-        )),
+    for _ in 0..LOCK_ATTEMPTS {
+        match file.try_lock() {
+            Ok(()) => return Ok(file),
+            Err(_) => std::thread::sleep(LOCK_RETRY_INTERVAL),
+        }
     }
+    Err(format!(
+        "{} is in use by another process; stop it or choose another directory",
+        dir.display()
+    ))
 }
 
 #[cfg(test)]

@@ -108,7 +108,7 @@ pub(crate) fn prepare_within(
     Ok(Prepared { context, options })
 }
 
-fn shard_options(config: &NodeConfig, host: HostMemory) -> shards::Options {
+pub(super) fn shard_options(config: &NodeConfig, host: HostMemory) -> shards::Options {
     let cpus = std::thread::available_parallelism().map_or(1, usize::from);
     let automatic = memory_plan::automatic_shards(cpus, host.budget(config).0);
     shards::Options {

@@ -28,7 +28,7 @@ const LAYERS: &[Layer] = &[
         &[],
     ),
     layer("settings", "security config", &[]),
-    layer("system", "shared_memory runtime", &[]),
+    layer("system", "shared_memory runtime host_probe", &[]),
     layer("storage", "local_store remote_store remote_archive", &[]),
     layer("raft", "raft_group", &[]),
     layer(
