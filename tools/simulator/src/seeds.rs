@@ -34,6 +34,9 @@ struct Args {
     /// Use exactly these cluster features instead of drawing them from the seed; no value: none
     #[arg(long, requires = "cluster", value_delimiter = ',', num_args = 0..)]
     features: Option<Vec<Feature>>,
+    /// Add these cluster features to those that each seed draws
+    #[arg(long, requires = "cluster", conflicts_with = "features", value_delimiter = ',')]
+    with: Vec<Feature>,
     /// Print the nodes' logs with this filter: debug, raft_group=trace, ...
     #[arg(long)]
     log: Option<String>,
@@ -97,15 +100,18 @@ pub fn main(command_line: impl Iterator<Item = OsString>) -> ExitCode {
     }
     let (first, count) =
         args.seed.map_or((args.first, args.seeds.unwrap_or(SEEDS)), |seed| (seed, 1));
-    let features = args.features.as_deref().map(Features::of);
-    let scenario = |seed| match (args.cluster, &features) {
+    let features = |seed| match &args.features {
+        Some(features) => Some(Features::of(features)),
+        None => (!args.with.is_empty()).then(|| Features::draw(seed).with(&args.with)),
+    };
+    let scenario = |seed| match (args.cluster, features(seed)) {
         (false, _) => cluster::run_standalone(seed),
         (true, None) => cluster::run(seed),
-        (true, Some(features)) => cluster::run_with(seed, features.clone()),
+        (true, Some(features)) => cluster::run_with(seed, features),
     };
-    let mut summary =
-        Summary { cluster: args.cluster, features: features.clone(), ..Summary::default() };
+    let mut summary = Summary { cluster: args.cluster, ..Summary::default() };
     for seed in first..first.saturating_add(count) {
+        summary.features = features(seed);
         summary.add(seed, &run(seed, args.meta, scenario));
     }
     summary.print(count);

@@ -10,7 +10,7 @@ use super::features::Feature;
 use super::liveness::{self, view};
 use super::plan::Plan;
 use super::progress::{self, Trouble};
-use super::{Cluster, faults, isr};
+use super::{Cluster, TopicPartition, faults, isr, lost_runs};
 use crate::shared::{text, topic_name};
 use protocol::messages::AlterReplicaLogDirsRequest;
 use protocol::messages::alter_replica_log_dirs_request::{
@@ -19,7 +19,7 @@ use protocol::messages::alter_replica_log_dirs_request::{
 use runtime::sim::{DiskOperation, FaultRule};
 use runtime::time::{sleep, timeout};
 use std::io::ErrorKind;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -30,14 +30,36 @@ const MOVES_MAX: u64 = 30;
 
 /// The `log.dirs` of every node. Small volumes have no room for two copies of a WAL.
 pub fn dirs(plan: &Plan) -> &'static [&'static str] {
+    const DIRS: &[&str] = &["/data/a", "/data/b", "/data/c", "/data/d"];
+    let step = if plan.has(Feature::ExtentFaults) { 2 } else { 1 };
     match plan.has(Feature::Drives) && !plan.has(Feature::SmallVolume) {
-        true => &["/data/a", "/data/b", "/data/c"][..2 + plan.choice("drives", 2) as usize],
+        true => &DIRS[..2 + step * plan.choice("drives", 2) as usize],
         false => &["/data"],
     }
 }
 
 pub fn has_several(cluster: &Cluster) -> bool {
     dirs(&cluster.plan).len() > 1
+}
+
+/// The files of a replica on all drives, also those of a move and of strays.
+fn files_of(cluster: &Cluster, index: usize, (topic, partition): &TopicPartition) -> Vec<PathBuf> {
+    let patterns = ['/', '.'].map(|end| format!("/{topic}-{partition}{end}"));
+    cluster.nodes[index].with_disk(|disk| patterns.iter().flat_map(|it| disk.files(it)).collect())
+}
+
+/// The drive that has the node's replica, or else any.
+pub fn drive_of(cluster: &Cluster, index: usize, at: &TopicPartition) -> &'static str {
+    let (files, dirs) = (files_of(cluster, index, at), dirs(&cluster.plan));
+    let found = dirs.iter().find(|dir| files.first().is_some_and(|path| path.starts_with(dir)));
+    found.or_else(|| cluster.pick(dirs)).expect("a node has a drive")
+}
+
+/// False only if the node's files show that its replica is on other drives than `dir`.
+pub fn may_depend_on(cluster: &Cluster, index: usize, at: &TopicPartition, dir: &str) -> bool {
+    let files = files_of(cluster, index, at);
+    let spilled = cluster.nodes[index].with_disk(|disk| disk.files("/spill-"));
+    files.is_empty() || files.iter().chain(&spilled).any(|path| path.starts_with(dir))
 }
 
 /// Whether the node serves with all its drives, and each WAL has two complete copies.
@@ -82,8 +104,29 @@ async fn request_move(client: &mut Client, node: usize) {
 
 /// A drive that is unmounted or returns errors.
 pub struct Outage {
+    index: usize,
     dir: &'static str,
     is_unmounted: bool,
+}
+
+impl Outage {
+    /// Takes the drive `dir` of node `index` out.
+    pub fn begin(cluster: &Cluster, index: usize, dir: &'static str) -> Outage {
+        let is_unmounted = cluster.below(2) == 0;
+        cluster.nodes[index].with_disk(|disk| {
+            if is_unmounted {
+                return disk.move_dir(dir, AWAY).expect("the drive is mounted");
+            }
+            use DiskOperation::{Name, Read, Sync, Write};
+            let (path, error) = (dir.to_owned(), ErrorKind::Other);
+            let rule = |operation| FaultRule { path: path.clone(), operation, error, times: 1 };
+            disk.faults_mut().permanent.extend([Write, Sync, Name, Read].map(rule));
+        });
+        cluster.mark(if is_unmounted { "a drive was unmounted" } else { "a drive gave errors" });
+        // Reads of an unreplicated partition fail until the node has noticed.
+        cluster.set_corrupted(true);
+        Outage { index, dir, is_unmounted }
+    }
 }
 
 /// In half of the rounds, takes a drive of the weak node out.
@@ -92,28 +135,14 @@ pub fn begin_outage(cluster: &Cluster, trouble: &mut Trouble) -> Option<Outage> 
     if !has_several(cluster) || cluster.below(2) == 0 || !is_redundant(cluster, index) {
         return None;
     }
-    let outage =
-        Outage { dir: cluster.pick(dirs(&cluster.plan))?, is_unmounted: cluster.below(2) == 0 };
-    cluster.nodes[index].with_disk(|disk| {
-        if outage.is_unmounted {
-            return disk.move_dir(outage.dir, AWAY).expect("the drive is mounted");
-        }
-        use DiskOperation::{Name, Read, Sync, Write};
-        let (path, error) = (outage.dir.to_owned(), ErrorKind::Other);
-        let rule = |operation| FaultRule { path: path.clone(), operation, error, times: 1 };
-        disk.faults_mut().permanent.extend([Write, Sync, Name, Read].map(rule));
-    });
-    cluster.mark(if outage.is_unmounted { "a drive was unmounted" } else { "a drive gave errors" });
-    // Reads of an unreplicated partition fail until the node has noticed.
-    cluster.set_corrupted(true);
     trouble.nodes.insert(index);
-    Some(outage)
+    Some(Outage::begin(cluster, index, cluster.pick(dirs(&cluster.plan))?))
 }
 
 /// Brings the drive back, in some runs while its node is down.
 pub async fn end_outage(cluster: &Cluster, outage: Option<Outage>) {
-    let Some(Outage { dir, is_unmounted }) = outage else { return };
-    let (index, node) = (cluster.plan.weak_node(), &cluster.nodes[cluster.plan.weak_node()]);
+    let Some(Outage { index, dir, is_unmounted }) = outage else { return };
+    let node = &cluster.nodes[index];
     if cluster.below(2) == 0 || !cluster.is_ready(index) {
         node.crash(faults::any_crash(cluster));
         node.ended().await;
@@ -142,19 +171,15 @@ pub async fn replace_a_drive(cluster: &Rc<Cluster>) -> Result<(), String> {
     wait_until_redundant(cluster, index).await?;
     isr::wait_until_full(cluster).await?;
     crash_during_a_move(cluster, index).await?;
-    if has_a_sole_replica(cluster, index).await {
-        return Ok(());
-    }
     progress::check(cluster, &Trouble::default()).await;
-    let dir = Path::new(cluster.pick(dirs(&cluster.plan)).expect("a node has a drive"));
+    let Some(dir) = dispensable_drive(cluster, index).await.map(Path::new) else { return Ok(()) };
     let is_down = cluster.below(2) == 0;
     if is_down {
-        node.crash(faults::any_crash(cluster));
-        node.ended().await;
+        crash(cluster, index).await;
     }
     *cluster.destroyed_drive.borrow_mut() = Some(DestroyedDrive::destroy(cluster, index, dir));
     if is_down {
-        cluster.start(index);
+        faults::restart_stopped(cluster).await;
     }
     liveness::wait_for_leaders(cluster).await?;
     progress::check(cluster, &Trouble::default()).await;
@@ -177,28 +202,53 @@ pub async fn replace_a_drive(cluster: &Rc<Cluster>) -> Result<(), String> {
 pub async fn put_a_drive_back(cluster: &Rc<Cluster>) -> Result<(), String> {
     let (index, node) = (cluster.plan.weak_node(), &cluster.nodes[cluster.plan.weak_node()]);
     let is_drawn = cluster.has(Feature::DriveSnapshot) && cluster.has(Feature::Scrubber);
-    if !is_drawn || !has_several(cluster) || has_a_sole_replica(cluster, index).await {
+    if !is_drawn || !has_several(cluster) {
         return Ok(());
     }
     wait_until_redundant(cluster, index).await?;
-    let dir = cluster.pick(dirs(&cluster.plan)).expect("a node has a drive");
+    let Some(dir) = dispensable_drive(cluster, index).await else { return Ok(()) };
     let snapshot = node.with_disk(|disk| disk.back_up(dir));
     progress::check(cluster, &Trouble::default()).await;
     sleep(Duration::from_millis(cluster.below(3_000))).await;
-    node.crash(faults::any_crash(cluster));
-    node.ended().await;
+    crash(cluster, index).await;
     node.with_disk(|disk| disk.restore(dir, &snapshot)).expect("the drive is mounted");
     cluster.partitions.borrow().iter().for_each(|at| cluster.lasting.note_corrupt(at, index));
     cluster.mark("a drive was put back to a snapshot");
-    cluster.start(index);
+    faults::restart_stopped(cluster).await;
     liveness::wait_for_leaders(cluster).await?;
     wait_until_redundant(cluster, index).await?;
     liveness::read_everything(cluster).await
 }
 
-async fn has_a_sole_replica(cluster: &Rc<Cluster>, index: usize) -> bool {
-    let known = view(Client::new(cluster).metadata().await);
-    known.values().flatten().any(|partition| partition.replicas == [index as i32 + 1])
+/// A drive of the node that has no partition's only replica.
+async fn dispensable_drive(cluster: &Rc<Cluster>, index: usize) -> Option<&'static str> {
+    let mut sole = Vec::new();
+    for (topic, mut partitions) in view(Client::new(cluster).metadata().await) {
+        partitions.retain(|partition| partition.replicas == [index as i32 + 1]);
+        sole.extend(partitions.iter().map(|partition| (topic.clone(), partition.index)));
+    }
+    let mut dirs = dirs(&cluster.plan).to_vec();
+    dirs.retain(|dir| !sole.iter().any(|at| may_depend_on(cluster, index, at, dir)));
+    if !sole.is_empty() && !dirs.is_empty() {
+        cluster.mark("a drive lost data beside that of a single replica");
+    }
+    cluster.pick(&dirs).copied()
+}
+
+/// Crashes a node before its drive loses data. With `lost-runs`, another node may lag behind, so that
+/// only one copy of the last acknowledged records remains.
+async fn crash(cluster: &Rc<Cluster>, index: usize) {
+    if !cluster.has(Feature::LostRuns) {
+        cluster.nodes[index].crash(faults::any_crash(cluster));
+        cluster.nodes[index].ended().await;
+        return;
+    }
+    if cluster.below(2) == 0 {
+        cluster.mark("a drive lost data while another node lagged");
+        faults::isolate(cluster, (index + 1) % cluster.nodes.len());
+    }
+    lost_runs::crash_amid_writes(cluster, &[index]).await;
+    cluster.world.heal_all();
 }
 
 async fn crash_during_a_move(cluster: &Rc<Cluster>, index: usize) -> Result<(), String> {
@@ -214,10 +264,10 @@ async fn crash_during_a_move(cluster: &Rc<Cluster>, index: usize) -> Result<(), 
     faults::heal(cluster).await;
     liveness::wait_for_leaders(cluster).await?;
     wait_until_redundant(cluster, index).await?;
-    isr::wait_until_full(cluster).await
+    if cluster.has(Feature::LostRuns) { Ok(()) } else { isr::wait_until_full(cluster).await }
 }
 
-async fn wait_until_redundant(cluster: &Cluster, index: usize) -> Result<(), String> {
+pub async fn wait_until_redundant(cluster: &Cluster, index: usize) -> Result<(), String> {
     let redundant = async {
         while !is_redundant(cluster, index) {
             sleep(Duration::from_millis(250)).await;

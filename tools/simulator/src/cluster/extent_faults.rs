@@ -1,16 +1,16 @@
 //! Scripted faults around the extents of three replicas. A seed with the feature `extent-faults` runs
-//! one of these scenarios and nothing else.
+//! one of these scenarios and nothing else: on one drive per node, or with `drives` on two or four.
 //!
 //! No checkpoint is due meanwhile, so every start has to read the extents back. In the end all
 //! replicas must have the same segments, with every acknowledged record and no other bytes.
+//! Some voter keeps each run that is still needed, so none may become a stub.
 
 use super::client::Client;
 use super::partition_view::PartitionView;
 use super::plan::Topic;
 use super::single_records::{fetch, write};
 use super::stored::{self, Stored};
-use super::topics;
-use super::{Cluster, TopicPartition};
+use super::{Cluster, TopicPartition, stubs, topics};
 use runtime::sim::Crash;
 use runtime::task::{Class, spawn};
 use runtime::time::{sleep, timeout};
@@ -107,6 +107,9 @@ impl Script {
         self.cluster.nodes.iter().for_each(|node| node.with_disk(|disk| disk.clear_rules()));
         self.start_stopped();
         self.write(2).await;
+        if self.cluster.marks.borrow().contains_key(stubs::CREATED) {
+            return Err(stubs::CREATED.to_owned());
+        }
         self.check().await
     }
 

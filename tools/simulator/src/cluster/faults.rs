@@ -4,7 +4,7 @@ use super::plan::{Client as Kind, Fault};
 use super::progress::{self, Trouble};
 use super::state::VoterCrash;
 use super::stored::{self, Stored};
-use super::{Cluster, corrupt_batches, drives, lasting, sick_disks};
+use super::{Cluster, corrupt_batches, drives, lasting, lost_runs, sick_disks};
 use crate::corruption;
 use runtime::sim::{
     BitFlip, Crash, DiskFaults, DiskOperation, FaultRule, NetworkFaults, NodeHandle,
@@ -54,7 +54,8 @@ impl After {
 /// Runs rounds of faults, each preceded by a fault-free period.
 pub async fn inject_faults(cluster: &Rc<Cluster>) {
     cluster.crashes_after_tail_replaced.set(cluster.plan.crashes_after_tail_replaced());
-    for _ in 0..cluster.plan.rounds {
+    for round in 0..cluster.plan.rounds {
+        lost_runs::run(cluster, round).await;
         sleep(Duration::from_millis(cluster.below(3_000))).await;
         let mut trouble = Trouble::default();
         let outage = drives::begin_outage(cluster, &mut trouble);
@@ -183,7 +184,7 @@ pub fn clear_faults(cluster: &Cluster) {
     }
 }
 
-async fn restart_stopped(cluster: &Cluster) {
+pub async fn restart_stopped(cluster: &Cluster) {
     sleep(Duration::from_millis(1 + cluster.below(500))).await;
     for index in 0..cluster.nodes.len() {
         if !cluster.nodes[index].is_running() {

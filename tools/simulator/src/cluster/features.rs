@@ -81,6 +81,8 @@ pub enum Feature {
     Extents,
     /// Instead of all else: three replicas of extents crash, are replaced or get lost
     ExtentFaults,
+    /// Nodes crash amid extents, and start without a drive; with `extent-faults`, also for good
+    LostRuns,
     /// A replica is cut off from its peers only, and its consumers must move on
     Isolation,
     /// One node recovers from the loss of all others, and new nodes join
@@ -147,6 +149,7 @@ impl Feature {
             Feature::PollingClient => 30,
             Feature::SmallVolume => 5,
             Feature::ExtentFaults => 2,
+            Feature::LostRuns => 10,
         }
     }
 }
@@ -157,10 +160,15 @@ pub struct Features(BTreeSet<Feature>);
 
 impl Features {
     pub fn of(features: &[Feature]) -> Features {
-        if features.contains(&Feature::ExtentFaults) {
-            return Features([Feature::ExtentFaults].into());
-        }
         let mut features: BTreeSet<Feature> = features.iter().copied().collect();
+        if features.contains(&Feature::LostRuns) {
+            features.extend([Feature::Drives, Feature::Extents]);
+            features.remove(&Feature::SmallVolume);
+        }
+        if features.contains(&Feature::ExtentFaults) {
+            let scripted = [Feature::ExtentFaults, Feature::Drives, Feature::LostRuns];
+            features.retain(|feature| scripted.contains(feature));
+        }
         if features.contains(&Feature::BitRot) {
             // Nothing else finds corruption on a follower.
             features.insert(Feature::Scrubber);
@@ -179,6 +187,11 @@ impl Features {
             drawn.push(Feature::ProcessCrashes);
         }
         Features::of(&drawn)
+    }
+
+    /// These features and the `added` ones.
+    pub fn with(&self, added: &[Feature]) -> Features {
+        Features::of(&Vec::from_iter(self.0.iter().chain(added).copied()))
     }
 
     pub fn has(&self, feature: Feature) -> bool {
@@ -218,7 +231,10 @@ mod tests {
         for one in combined() {
             for other in combined() {
                 let together = drawn.iter().any(|run| run.has(*one) && run.has(*other));
-                assert!(together, "{one:?} and {other:?}");
+                let excluded = [Feature::LostRuns, Feature::SmallVolume];
+                let is_excluded =
+                    one != other && excluded.contains(one) && excluded.contains(other);
+                assert!(together != is_excluded, "{one:?} and {other:?}");
             }
         }
     }

@@ -6,7 +6,7 @@
 use super::client::Client;
 use super::partition_view::PartitionView;
 use super::topic_kind::TopicKind;
-use super::{Cluster, Feature, TopicPartition, bulk, corrupt_batches, stored};
+use super::{Cluster, Feature, TopicPartition, bulk, corrupt_batches, drives, stored};
 use crate::corruption;
 use runtime::sim::{DiskOperation, FaultRule};
 use runtime::time::timeout;
@@ -25,11 +25,17 @@ type Replicas = RefCell<BTreeSet<(TopicPartition, usize)>>;
 pub struct Lasting {
     corrupt: Replicas,
     failing: Replicas,
+    without_drive: Replicas,
 }
 
 impl Lasting {
     pub fn note_corrupt(&self, at: &TopicPartition, node: usize) {
         self.corrupt.borrow_mut().insert((at.clone(), node));
+    }
+
+    /// Sets the replicas whose drive is out on a node that is otherwise healthy.
+    pub fn set_without_drive(&self, replicas: Vec<(TopicPartition, usize)>) {
+        self.without_drive.replace(replicas.into_iter().collect());
     }
 
     /// Whether the replica was ever corrupted.
@@ -39,7 +45,8 @@ impl Lasting {
 
     /// Whether the replica cannot be counted towards its partition's majority.
     pub fn is_impaired(&self, at: &TopicPartition, node: usize) -> bool {
-        self.is_corrupt(at, node) || self.failing.borrow().contains(&(at.clone(), node))
+        let all = [&self.corrupt, &self.failing, &self.without_drive];
+        all.iter().any(|replicas| replicas.borrow().contains(&(at.clone(), node)))
     }
 }
 
@@ -94,8 +101,8 @@ pub async fn fail_partition(cluster: &Rc<Cluster>) {
     let Some(at) = at else { return };
     let mut operations = vec![DiskOperation::Write, DiskOperation::Name];
     let mut error = ErrorKind::PermissionDenied;
-    // A node does not start while it cannot read batches that its WAL refers to.
-    if cluster.below(3) == 0 && !cluster.has(Feature::Extents) {
+    // A node with one drive does not start while it cannot read batches that its WAL refers to.
+    if cluster.below(3) == 0 && (!cluster.has(Feature::Extents) || drives::has_several(cluster)) {
         operations.push(DiskOperation::Read);
         error = ErrorKind::Other;
         // A failed sync of the whole file system stops the node.

@@ -261,7 +261,14 @@ impl Plan {
                 Some([1, 1, 400, 4_000][self.choice("extent size", 4) as usize]);
         }
         if self.has(Feature::ExtentFaults) {
-            (self.nodes, self.voters) = (extent_faults::NODES, extent_faults::NODES);
+            let is_wide = self.has(Feature::LostRuns) && self.choice("five voters", 5) == 0;
+            self.nodes = if is_wide { 5 } else { extent_faults::NODES };
+            self.voters = self.nodes;
+        }
+        if self.has(Feature::LostRuns) {
+            self.rounds = self.rounds.clamp(1, 3);
+            // Extents wait for a checkpoint after a roll, and the next one ends their replay.
+            self.checkpoint_ms = self.checkpoint_ms.min(2_000);
         }
         let added = [
             (Feature::ProcessCrashes, Fault::KillAfterAcknowledgement),

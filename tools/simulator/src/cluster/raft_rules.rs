@@ -4,7 +4,8 @@
 //!   term;
 //! - **log matching**: an entry with a given index and term is identical everywhere and follows the
 //!   same entry, so logs that agree at an entry agree before it, including recovered logs. Only a
-//!   run may be recovered as a metadata barrier, once its partition has left the group;
+//!   run may be recovered as a metadata barrier, once its partition has left the group, or as a
+//!   stub with its batch headers ([`super::stubs`]);
 //! - **leader completeness**: a leader has every entry that was committed in an earlier term;
 //! - **state machine safety**: no two replicas commit different entries at one index;
 //! - **monotonic commit**: a replica's commit index never decreases while it runs;
@@ -12,14 +13,14 @@
 //! - **durability**: a replica loses entries that it acknowledged only if its WAL was corrupted;
 //! - **valid messages**: no replica receives a message that a correct replica would not send.
 
+use super::stubs::RunHeaders;
 use raft_group::observer::{Elected, Observer};
 use raft_group::{RaftGroupId, ReplicaId, Term};
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
-/// The first byte of a run, and the size of a metadata barrier.
-const RUN: u8 = 3;
+/// The size of a metadata barrier.
 const BARRIER_BYTES: usize = 8;
 
 type Place = (RaftGroupId, ReplicaId);
@@ -35,7 +36,9 @@ struct GroupSeen {
     /// For each index and term: the hash of the payload and the term of the previous entry.
     entries: BTreeMap<(u64, Term), (u64, Option<Term>)>,
     /// The entries that are runs of batches.
-    runs: BTreeSet<(u64, Term)>,
+    runs: BTreeMap<(u64, Term), RunHeaders>,
+    /// The runs that have become stubs on some replica.
+    stubs: BTreeSet<(u64, Term)>,
     committed: BTreeMap<u64, Term>,
     /// The highest index that was first known as committed in a term.
     reached: BTreeMap<Term, u64>,
@@ -47,7 +50,7 @@ pub struct Rules {
     /// The last vote of each replica.
     votes: BTreeMap<Place, (Term, ReplicaId)>,
     /// The last entry of each log.
-    last: BTreeMap<Place, u64>,
+    last: BTreeMap<Place, (u64, Term)>,
     found: Found,
     elections: Rc<RefCell<u64>>,
     hooks: Hooks,
@@ -61,6 +64,16 @@ pub struct Hooks {
     pub replaced: Box<dyn Fn(ReplicaId)>,
     /// Returns whether the run has corrupted the last write of this replica's WAL.
     pub may_lose_entries: Box<dyn Fn(ReplicaId) -> bool>,
+    /// Called when a run is lost or settled.
+    pub run: Box<dyn Fn(RunEvent<'_>)>,
+}
+
+/// What has happened to a run.
+pub enum RunEvent<'a> {
+    /// Its first stub, with the other replicas whose logs reach the entry.
+    Stub(&'a RunHeaders, Vec<ReplicaId>),
+    /// A coverage mark.
+    Other(&'static str),
 }
 
 impl Rules {
@@ -77,6 +90,26 @@ impl Rules {
         }
     }
 
+    /// Whether `payload` is a barrier or a stub that may stand for the run at `entry`.
+    fn replaces_run(&mut self, at: Place, entry: (u64, Term), payload: &[u8]) -> bool {
+        let seen = self.groups.entry(at.0).or_default();
+        let Some(run) = seen.runs.get(&entry) else { return false };
+        if payload.len() == BARRIER_BYTES {
+            (self.hooks.run)(RunEvent::Other("a run became a metadata barrier"));
+            return true;
+        }
+        let is_stub = RunHeaders::of_stub(payload).as_ref() == Some(run);
+        if is_stub && seen.stubs.insert(entry) {
+            let is_committed = seen.committed.get(&entry.0) == Some(&entry.1);
+            let holders = self.last.iter().filter(|(other, last)| {
+                let has_entry = last.1 == entry.1 || is_committed && last.1 > entry.1;
+                other.0 == at.0 && other.1 != at.1 && last.0 >= entry.0 && has_entry
+            });
+            (self.hooks.run)(RunEvent::Stub(run, holders.map(|(other, _)| other.1).collect()));
+        }
+        is_stub
+    }
+
     fn seen(&mut self, group: RaftGroupId) -> &mut GroupSeen {
         self.groups.entry(group).or_default()
     }
@@ -87,14 +120,12 @@ impl Observer for Rules {
         let hash = hash(payload);
         let known = *self.seen(at.0).entries.entry(entry).or_insert((hash, previous));
         let (index, term) = entry;
-        if self.last.insert(at, index).is_some_and(|last| last >= index) {
+        if self.last.insert(at, entry).is_some_and(|last| last.0 >= index) {
             (self.hooks.replaced)(at.1);
         }
-        if payload.len() > BARRIER_BYTES && payload[0] == RUN && known.0 == hash {
-            self.seen(at.0).runs.insert(entry);
-        }
-        let replaces_run = payload.len() == BARRIER_BYTES && self.seen(at.0).runs.contains(&entry);
-        if known.0 != hash && !replaces_run {
+        if known.0 == hash {
+            self.seen(at.0).runs.extend(RunHeaders::of_run(payload).map(|run| (entry, run)));
+        } else if !self.replaces_run(at, entry, payload) {
             self.violated(at, &format!("entry {index} of term {term} differs between replicas"));
         }
         if previous.is_some() && known.1.is_some() && previous != known.1 {
@@ -206,6 +237,7 @@ mod tests {
             vote: Box::new(|_| ()),
             replaced: Box::new(|_| ()),
             may_lose_entries: Box::new(|_| false),
+            run: Box::new(|_| ()),
         }
     }
 
@@ -235,6 +267,26 @@ mod tests {
         assert_eq!(*found.borrow(), [""; 0]);
         rules.appended(at(2), (6, Term(1)), Some(Term(2)), b"tail");
         assert_eq!(found.borrow().len(), 1);
+    }
+
+    #[test]
+    fn a_stub_with_other_headers_than_its_run_is_detected() {
+        let found = Found::default();
+        let mut rules = Rules::new(found.clone(), Rc::default(), no_hooks());
+        let mut append = |replica, parts: &[&[u8]]| {
+            let at = (RaftGroupId(1), ReplicaId(replica));
+            rules.appended(at, (5, Term(1)), None, &parts.concat());
+            found.borrow().len()
+        };
+        let [batch, other] = [b"one", b"two"].map(|value| {
+            let mut batch = record::BatchBuilder::new();
+            batch.push(0, None, Some(value), &[]).unwrap();
+            batch.finish().unwrap().to_vec()
+        });
+        assert_eq!(append(2, &[&[3], &[0; 27], &batch]), 0);
+        assert_eq!(append(3, &[b"\x03\0t-0", &[0; 32], &batch[..61]]), 0);
+        assert_eq!(append(4, &[b"\x03\0t-0", &[0; 32], &other[..61]]), 1);
+        assert_eq!(append(4, &[b"\x03\0t-0", &[1; 32], &batch[..61]]), 2);
     }
 
     #[test]

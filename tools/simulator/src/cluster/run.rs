@@ -4,6 +4,7 @@ use super::client::Client;
 use super::extent_faults::Scenario;
 use super::features::{Feature, Features};
 use super::plan::{Client as Kind, Plan};
+use super::raft_rules::RunEvent;
 use super::state::VoterCrash;
 use super::{
     Cluster, access, churn, committer, complete, configs, consume, elect, faults, full_disks,
@@ -61,7 +62,7 @@ fn form(world: &World, features: Features) -> (Rc<Cluster>, Rc<RefCell<u64>>) {
 
 /// Builds a cluster without starting it, and installs the Raft observer. Also returns the counter of
 /// elections.
-fn form_planned(world: &World, plan: Plan) -> (Rc<Cluster>, Rc<RefCell<u64>>) {
+pub(super) fn form_planned(world: &World, plan: Plan) -> (Rc<Cluster>, Rc<RefCell<u64>>) {
     world.set_network(plan.network());
     let worst_crash = plan.worst_crash();
     let cluster = Cluster::new(world, plan);
@@ -84,8 +85,16 @@ fn form_planned(world: &World, plan: Plan) -> (Rc<Cluster>, Rc<RefCell<u64>>) {
     };
     let corrupt = cluster.corrupt_wal_tail.clone();
     let may_lose_entries = Box::new(move |replica| corrupt.get() == Some(index_of(replica)));
-    let hooks =
-        raft_rules::Hooks { vote: Box::new(vote), replaced: Box::new(replaced), may_lose_entries };
+    let weak = Rc::downgrade(&cluster);
+    let run = Box::new(move |event: RunEvent<'_>| match (weak.upgrade(), event) {
+        (Some(cluster), RunEvent::Stub(run, holders)) => {
+            super::stubs::check(&cluster, run, holders.into_iter().map(index_of));
+        }
+        (Some(cluster), RunEvent::Other(mark)) => cluster.mark(mark),
+        (None, _) => {}
+    });
+    let (vote, replaced) = (Box::new(vote), Box::new(replaced));
+    let hooks = raft_rules::Hooks { vote, replaced, may_lose_entries, run };
     let rules = raft_rules::Rules::new(cluster.violations.clone(), elections.clone(), hooks);
     raft_group::observer::observe(Some(Box::new(rules)));
     (cluster, elections)
@@ -108,6 +117,10 @@ impl Drop for PrintPlanOnPanic<'_> {
 }
 
 async fn live(cluster: Rc<Cluster>) -> Result<(), String> {
+    cluster.expels_no_node.set(true);
+    if cluster.has(Feature::ExtentFaults) && cluster.has(Feature::LostRuns) {
+        return super::drive_losses::run(cluster).await;
+    }
     if cluster.has(Feature::ExtentFaults) {
         return super::extent_faults::run(cluster.clone(), Scenario::draw(&cluster)).await;
     }
@@ -175,6 +188,7 @@ async fn live(cluster: Rc<Cluster>) -> Result<(), String> {
     replicas::are_the_same(&cluster);
     standalone::roll_back(&cluster).await?;
     super::wal_rollback::run(&cluster).await?;
+    cluster.expels_no_node.set(false);
     if super::lost_replicas::run(&cluster).await? {
         return Ok(());
     }

@@ -19,6 +19,7 @@ use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::sync::Arc;
+use std::time::Duration;
 
 /// Later violations of a run usually follow from the first ones.
 const VIOLATIONS_MAX: usize = 10;
@@ -68,6 +69,8 @@ pub struct Cluster {
     pub(super) crashes_after_tail_replaced: Rc<Cell<bool>>,
     /// The node whose last WAL write was corrupted.
     pub(super) corrupt_wal_tail: Rc<Cell<Option<usize>>>,
+    /// Whether every voter counts as a source of its runs, even while it is down.
+    pub(super) expels_no_node: Cell<bool>,
     /// The condition that a check after healing last found unmet.
     pub(super) last_missing: RefCell<String>,
     pub world: World,
@@ -85,9 +88,9 @@ pub struct Cluster {
     pub deletions: RefCell<BTreeMap<TopicPartition, Deletion>>,
     /// The high watermarks that consumers have seen.
     pub ends: RefCell<BTreeMap<TopicPartition, i64>>,
-    /// Whether bits in segments are currently flipped, and when that last changed.
+    /// Whether bits in segments are currently flipped, and when that last ended.
     pub corrupted: Cell<bool>,
-    corruption_changed: Cell<u64>,
+    corruption_ended: Cell<Option<Instant>>,
     pub last_copies: LastCopies,
     next_process: Cell<u32>,
     pub next_value: Cell<u64>,
@@ -119,6 +122,7 @@ impl Cluster {
             voter_crash: Rc::default(),
             crashes_after_tail_replaced: Rc::default(),
             corrupt_wal_tail: Rc::default(),
+            expels_no_node: Cell::default(),
             last_missing: RefCell::default(),
             world: world.clone(),
             history: RefCell::default(),
@@ -131,7 +135,7 @@ impl Cluster {
             deletions: RefCell::default(),
             ends: RefCell::default(),
             corrupted: Cell::default(),
-            corruption_changed: Cell::default(),
+            corruption_ended: Cell::default(),
             last_copies: LastCopies::default(),
             next_process: Cell::default(),
             next_value: Cell::new(1),
@@ -217,6 +221,9 @@ impl Cluster {
     pub(super) fn take_exit_error(&self, index: usize) -> Option<String> {
         if self.follower_extent_bytes(index) > 0 {
             self.mark("batches bypassed the WAL of a follower");
+            if super::drives::has_several(self) {
+                self.mark("batches bypassed the WAL of a follower with several drives");
+            }
         }
         if self.count(index, |shard| shard.segment_reads_in_place.get()) > 0 {
             self.mark("batches were sent from their file");
@@ -245,16 +252,21 @@ impl Cluster {
 
     /// Whether a response that arrives now may concern corrupt records.
     pub fn may_be_corrupt(&self) -> bool {
-        const RESPONSE_DELAY_NS_MAX: u64 = 60_000_000_000;
-        let recently = self.corruption_changed.get() > 0
-            && self.now() < self.corruption_changed.get() + RESPONSE_DELAY_NS_MAX;
-        self.corrupted.get() || recently
+        const RESPONSE_DELAY_MAX: Duration = Duration::from_secs(60);
+        self.corrupted.get() || self.corruption_ended_within(RESPONSE_DELAY_MAX)
+    }
+
+    /// Whether flipped bits were restored, or a drive returned, at most this long ago.
+    pub fn corruption_ended_within(&self, time: Duration) -> bool {
+        self.corruption_ended.get().is_some_and(|ended| ended.elapsed() < time)
     }
 
     /// Records that bits in segments were flipped or restored.
     pub fn set_corrupted(&self, there: bool) {
         self.corrupted.set(there);
-        self.corruption_changed.set(self.now().max(1));
+        if !there {
+            self.corruption_ended.set(Some(Instant::now()));
+        }
     }
 
     pub fn below(&self, bound: u64) -> u64 {
