@@ -240,7 +240,10 @@ async fn has_more_than(old: &Path, own: &Partition) -> Result<bool, LogError> {
         (1..BATCH_HEADER_BYTES as u64).contains(&file.len) && base.is_some_and(|it| it < old_end)
     };
     let files = fs::read_dir(&**own.dir()).await.unwrap_or_default();
-    Ok(old_end > own.log_summary().end_offset || files.iter().any(is_gap))
+    // A relocation also copies the extents past the log's end.
+    let ends_later = old_end > own.log_summary().end_offset
+        && last_batch_in(&own.dir()).await?.is_none_or(|last| last.next_offset() < old_end);
+    Ok(ends_later || files.iter().any(is_gap))
 }
 
 /// Whether the log in `own` has the last segment of the one in `old`, based on its first batch.

@@ -86,6 +86,8 @@ impl Checkpointer {
         let (has_changed, start) =
             (partition.mark.take(), partition.state.borrow().log_start_offset());
         partition.flush_log().mark_checkpointed(&within_segments(state));
+        // A replica goes online, or moves while online, only under the maintenance lock.
+        partition.extents.is_drive_checkpointed.set(!partition.is_offline());
         partition.state.borrow_mut().release_aborted(state.end_offset);
         partition.follow_log_start();
         // An offline replica keeps its mark, because its spill log sets none.

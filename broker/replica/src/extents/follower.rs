@@ -14,6 +14,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use context::LogRateLimiter;
+use futures_util::future::join_all;
 use metadata::{METADATA_GROUP, PartitionId, RaftGroupId};
 use raft_group::{
     Message, RaftIndex, StepError, StoredPayload, Term, inline_payloads, is_append, split_append,
@@ -25,15 +26,12 @@ use runtime::time::{Instant, timeout};
 
 use crate::extents::buffer::ExtentBuffer;
 use crate::extents::queue::ExtentQueues;
-use crate::extents::stall::unless_stalled;
 use crate::format::entry::Run;
 use crate::format::run_ref::RunRef;
 use crate::handles::raft::Raft;
 use crate::partitions::partition::Partition;
 use crate::partitions::table::Partitions;
 
-/// The most extents that a shard writes at a time as a follower.
-const WRITES_MAX: usize = 8;
 /// How long a round waits for stalled writes, so that one partition's files cannot stop its group.
 const WRITE_WAIT_MAX: Duration = Duration::from_secs(1);
 /// How long after its arrival a run may wait for the commit of the batches before it.
@@ -67,22 +65,14 @@ type PartitionRuns = (Rc<Partition>, Vec<(usize, Term, Run)>);
 type Stored = Rc<RefCell<Option<BTreeMap<usize, StoredPayload>>>>;
 
 /// The waiting appends of a shard.
+#[derive(Default)]
 pub(crate) struct FollowerState {
     /// A group is listed for as long as its task runs.
     waiting: RefCell<BTreeMap<RaftGroupId, VecDeque<Append>>>,
     waiting_bytes: Cell<usize>,
     /// The partitions with a write in progress. One whose files hang takes no second permit.
     writing: RefCell<BTreeSet<PartitionId>>,
-    writes: Semaphore,
     rejection_log: LogRateLimiter,
-}
-
-impl Default for FollowerState {
-    fn default() -> FollowerState {
-        let (waiting, waiting_bytes, writing, rejection_log) = Default::default();
-        let writes = Semaphore::new(WRITES_MAX);
-        FollowerState { waiting, waiting_bytes, writing, writes, rejection_log }
-    }
 }
 
 /// Passes the messages of other replicas to Raft.
@@ -256,9 +246,9 @@ impl Follower {
             return BTreeMap::new();
         }
         let stored: Stored = Rc::new(RefCell::new(Some(BTreeMap::new())));
-        let running = Semaphore::new(runs.len());
-        let count = runs.len();
+        let mut waits = Vec::with_capacity(runs.len());
         for runs in runs {
+            let (running, writes) = (Semaphore::new(1), self.extent_queues.writes_of(&runs.0));
             let (follower, stored, permit) = (self.clone(), stored.clone(), running.try_acquire(1));
             let id = runs.0.id;
             self.state.writing.borrow_mut().insert(id);
@@ -268,14 +258,18 @@ impl Follower {
                 drop(permit);
             };
             task::spawn(Class::Latency, write).detach();
+            waits.push(async move {
+                writes.unless_stalled(WRITE_WAIT_MAX, running.acquire(1)).await;
+            });
         }
-        unless_stalled(WRITE_WAIT_MAX, running.acquire(count)).await;
+        join_all(waits).await;
         stored.take().unwrap_or_default()
     }
 
     async fn write_runs(&self, group: RaftGroupId, runs: PartitionRuns, stored: &Stored) {
         let (partition, runs) = runs;
-        let (queues, _write) = (&self.extent_queues, self.state.writes.acquire(1).await);
+        let queues = &self.extent_queues;
+        let _write = queues.writes_of(&partition).as_follower.acquire(1).await;
         for (nth, term, run) in runs {
             let is_wanted = || {
                 stored.borrow().is_some()

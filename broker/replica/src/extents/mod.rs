@@ -19,6 +19,8 @@
 //! - A partition's batches enter the Raft log in offset order: while any is queued, all later ones
 //!   are queued too.
 //! - A referenced batch is durable, and stays in place until a checkpoint covers it.
+//! - It is on the drive that the last checkpoint names for its partition. A relocation copies it to
+//!   the same position, and the log takes no further extent until a checkpoint names the new drive.
 //! - A referenced batch counts as flushed only when its log's synced state includes it. A replica
 //!   that goes offline therefore never has to read one back (`spill/backfill.rs`).
 //! - A flush takes no run that was committed after it began. A checkpoint therefore covers a run only
@@ -30,7 +32,7 @@
 //! | `queue.rs` | decides which batches are queued |
 //! | `writer.rs` | empties a queue into extents and inline entries |
 //! | `detour.rs` | keeps runs from waiting for a leader's slow disk |
-//! | `stall.rs` | when a write is abandoned |
+//! | `drive_writes.rs` | limits the writes on each drive, and abandons stalled ones |
 //! | `follower.rs` | writes the runs that a leader sends |
 //! | `buffer.rs` | the aligned copy of an extent |
 //! | `uncommitted.rs` | finds the extents of a leader that was replaced |
@@ -41,9 +43,9 @@
 
 mod buffer;
 mod detour;
+mod drive_writes;
 pub(crate) mod follower;
 pub(crate) mod queue;
-mod stall;
 pub(crate) mod state;
 #[cfg(test)]
 mod tests;

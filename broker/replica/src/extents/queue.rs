@@ -17,14 +17,16 @@ use config::{Durability, TopicClass};
 use context::{Images, ShardContext};
 use local_store::log::SegmentPosition;
 use local_store::wal::Wal;
-use metadata::{FormatVersion, RaftGroupId, class_of};
+use metadata::{FormatVersion, NodeId, RaftGroupId, class_of, replica_of};
 use partition::PartitionState;
-use raft_group::{Committed, Term, WindowFull};
+use raft_group::{Committed, GroupProgress, Term, WindowFull};
 use record::{BatchHeader, Validated};
+use runtime::Mutant;
 use runtime::fs::AlignedBuf;
 use runtime::task::{self, Class};
 
 use crate::extents::buffer::ExtentBuffer;
+use crate::extents::drive_writes::DriveWrites;
 use crate::extents::state::ShardExtents;
 use crate::extents::writer::run_writer;
 use crate::format::entry::Run;
@@ -40,6 +42,8 @@ pub(crate) const STARTING_BATCH_DIVISOR: usize = 8;
 pub(super) const SMALL_BATCHES_MIN: usize = 128;
 /// With the default minimum, about 55 MB of large batches outweigh any history of small ones.
 const SMALL_BATCHES_MAX: usize = 2_048;
+/// A voter that is out of sync counts as offline after this many Raft ticks without a response.
+const SILENT_TICKS_MAX: u64 = 6;
 
 /// The queues of a shard's partitions.
 pub(crate) struct ExtentQueues {
@@ -120,14 +124,28 @@ impl ExtentQueues {
         let voters = self.images.borrow().voters(state.group()).len();
         // A queued batch has no index yet, for which it could await more than a majority.
         let suits_peers = || !self.state.detour.is_on() && min_in_sync(state) <= voters / 2 + 1;
+        let drive = partition.drive.borrow();
         let is_eligible = self.are_enabled_in(state.group())
             && (voters == 1 || suits_peers())
             && !state.is_adding()
             && !self.disk.is_full()
+            && drive.is_online()
+            && !drive.is_full()
             && !partition.is_offline()
             && !partition.files.are_resetting();
         if !is_eligible {
             return false;
+        }
+        if self.shard.node.drives.is_several() {
+            if self.has_offline_voter(state.group()) && !Mutant::RunsWhileVoterDown.is_on() {
+                return false;
+            }
+            if !partition.extents.is_drive_checkpointed.get()
+                && !Mutant::ExtentBeforeDriveCheckpoint.is_on()
+            {
+                self.state.awaits_checkpoint.set(true);
+                return false;
+            }
         }
         let log = &partition.log;
         // Small segments would cause a checkpoint after every flush.
@@ -137,6 +155,29 @@ impl ExtentQueues {
             self.state.awaits_checkpoint.set(true);
         }
         log.accepts_extents()
+    }
+
+    /// Whether this shard leads `group`, and another voter is fenced or does not respond. A run that
+    /// a drive then took with it could stop the group until that voter returns. A voter that only
+    /// lags does not count, because whole entries would make it lag more.
+    fn has_offline_voter(&self, group: RaftGroupId) -> bool {
+        let image = self.images.borrow();
+        let Some(view) = image.groups.get(&group) else { return false };
+        let is_offline = |node: NodeId, progress: GroupProgress| {
+            let member = progress.members.iter().find(|it| it.replica == replica_of(node));
+            let responded_at = member.and_then(|member| member.responded_at);
+            !image.is_live(node)
+                || responded_at.is_none_or(|tick| tick + SILENT_TICKS_MAX < progress.ticks)
+        };
+        let others = view.voters.iter().copied().filter(|node| *node != image.node);
+        others
+            .filter(|node| !image.is_live(*node) || !view.in_sync().contains(node))
+            .any(|node| self.raft.progress(group).is_some_and(|it| is_offline(node, it)))
+    }
+
+    /// This shard's extent writes on the drive of a partition.
+    pub(super) fn writes_of(&self, partition: &Partition) -> Rc<DriveWrites> {
+        self.state.writes.on(&partition.drive(), &self.shard.node.drives)
     }
 
     /// Writes an extent of `bytes`, which `fill` supplies, after the partition's committed batches

@@ -7,14 +7,11 @@ use std::rc::Rc;
 use metadata::PartitionId;
 use raft_group::RaftOptions;
 use runtime::fs::SlabRemainders;
-use runtime::sync::{Notify, Semaphore};
+use runtime::sync::Notify;
 
 use crate::extents::detour::Detour;
+use crate::extents::drive_writes::WritesByDrive;
 use crate::extents::uncommitted::ExtentTerms;
-
-/// The most extents that a shard writes at a time. The queues of other partitions grow meanwhile.
-/// With 16, benchmark scenario 5 takes a fifth more CPU and is no faster.
-const WRITES_MAX: usize = 4;
 
 /// The extents of one shard.
 pub(crate) struct ShardExtents {
@@ -25,7 +22,7 @@ pub(crate) struct ShardExtents {
     /// The limits of the WAL apply to the queues too.
     pub(super) queued_bytes_max: usize,
     pub(super) entry_bytes_max: usize,
-    pub(super) writes: Semaphore,
+    pub(super) writes: WritesByDrive,
     pub(super) slabs: RefCell<SlabRemainders>,
     /// Notified when an entry is applied or a writer ends.
     pub(super) progress: Notify,
@@ -37,7 +34,7 @@ pub(crate) struct ShardExtents {
     pub(super) flush: Cell<u64>,
     /// The referenced bytes that a restart would read back.
     pub(super) replayed_bytes: Cell<u64>,
-    /// A large batch went into the WAL only because no checkpoint names its segment.
+    /// A large batch went into the WAL only because no checkpoint names its segment or its drive.
     pub(super) awaits_checkpoint: Cell<bool>,
 }
 
@@ -48,7 +45,7 @@ impl ShardExtents {
             queued_bytes: Cell::new(0),
             queued_bytes_max: limits.queued_bytes_max,
             entry_bytes_max: limits.entry_bytes_max,
-            writes: Semaphore::new(WRITES_MAX),
+            writes: WritesByDrive::default(),
             slabs: RefCell::new(SlabRemainders::new(1)),
             progress: Notify::new(),
             waiters: Rc::new(()),

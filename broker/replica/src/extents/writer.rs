@@ -16,7 +16,6 @@ use runtime::time::{Instant, timeout};
 
 use crate::extents::buffer::ExtentBuffer;
 use crate::extents::queue::ExtentQueues;
-use crate::extents::stall::unless_stalled;
 use crate::format::entry::{self, ItemKind};
 use crate::format::extent_ref::ExtentRef;
 use crate::format::run_ref::RunRef;
@@ -137,7 +136,8 @@ impl Writer<'_> {
                     let _ = timeout(RECHECK_INTERVAL, self.queues.raft.window_closed()).await;
                     return;
                 }
-                let mut permit = pin!(self.queues.state.writes.acquire(1));
+                let writes = self.queues.writes_of(self.partition);
+                let mut permit = pin!(writes.as_leader.acquire(1));
                 let _write = loop {
                     match timeout(PERMIT_RECHECK_INTERVAL, permit.as_mut()).await {
                         Ok(permit) => break permit,
@@ -174,7 +174,8 @@ impl Writer<'_> {
     async fn write_unless_slow(&self, front: QueueFront) -> bool {
         let (detour, is_abandoned) = (&self.queues.state.detour, Cell::new(false));
         let mut write = pin!(self.write_extent(front, &is_abandoned));
-        if let Some(is_proposed) = unless_stalled(WRITE_WAIT_MAX, write.as_mut()).await {
+        let writes = self.queues.writes_of(self.partition);
+        if let Some(is_proposed) = writes.unless_stalled(WRITE_WAIT_MAX, write.as_mut()).await {
             return is_proposed;
         }
         if !self.has_peers() {

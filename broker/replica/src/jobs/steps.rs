@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use context::drives::{Drive, DriveLease};
 use local_store::log::{LogError, Relocation, Repair, RepairChunk, ScrubStep, SegmentScrub};
+use runtime::fs::IoClass;
 
 use crate::handles::maintenance::MaintenanceLock;
 use crate::jobs::online_log::{OnlineLog, Operation};
@@ -85,7 +86,8 @@ impl LogRelocation<'_> {
     pub fn switch<'a>(&'a mut self, _: &'a MaintenanceLock, bytes_max: u64) -> Operation<'a, bool> {
         Box::pin(async move {
             self.log.check()?;
-            let has_switched = self.copy.finish(bytes_max).await?;
+            // Producers may be waiting for the locks.
+            let has_switched = IoClass::Ingest.run(self.copy.finish(bytes_max)).await?;
             // The log is on that drive now, whatever else has happened to the replica.
             if has_switched {
                 self.log.partition().assign_drive(DriveLease::new(self.to.clone()));

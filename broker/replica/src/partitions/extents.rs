@@ -45,12 +45,15 @@ pub(crate) struct Stages {
     pub credit: usize,
 }
 
-/// The extents of one partition. Most partitions never have any, and pay for two words.
+/// The extents of one partition. Most partitions never have any, and pay for three words.
 #[derive(Default)]
 pub struct PartitionExtents {
     stages: OnceCell<Box<RefCell<Stages>>>,
     /// By how many batches the recent small ones outweigh the large ones.
     pub(crate) small_batches: Cell<usize>,
+    /// This shard's last checkpoint lists the replica as online on its current drive, so a restart
+    /// would look for its extents there.
+    pub(crate) is_drive_checkpointed: Cell<bool>,
 }
 
 impl PartitionExtents {

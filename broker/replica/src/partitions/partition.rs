@@ -225,6 +225,7 @@ impl Partition {
     pub(crate) fn assign_drive(&self, drive: DriveLease) {
         self.log.set_dir(drive.path.join(self.name()));
         self.drive.replace(drive);
+        self.extents.is_drive_checkpointed.set(false);
         self.state.mark_changed();
     }
 

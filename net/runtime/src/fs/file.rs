@@ -7,7 +7,7 @@ use std::rc::Rc;
 use bytes::Bytes;
 
 use super::mirror::{Access, MirroredFile, mirror_of_file};
-use super::{FileRange, TRUNCATION_BYTES};
+use super::{DriveWatch, FileRange, TRUNCATION_BYTES};
 use crate::world;
 
 /// How to open a [`File`].
@@ -136,14 +136,19 @@ impl File {
         }
     }
 
+    /// Watches the drive that holds the file.
+    pub fn watch_drive(&self) -> io::Result<DriveWatch> {
+        Ok(DriveWatch(match &self.0 {
+            Opened::Plain(file) => file.queue(),
+            Opened::Mirrored(file) => file.queue()?,
+        }))
+    }
+
     /// Frees the end of a file that is to be deleted, and returns the length that is left. Freeing a
     /// large file at once would hold the file system's journal, and with the mount option `discard`
     /// the drive, for so long that commits stall.
     pub async fn free_step(&self) -> io::Result<u64> {
-        let queue = match &self.0 {
-            Opened::Plain(file) => file.queue(),
-            Opened::Mirrored(file) => file.queue()?,
-        };
+        let DriveWatch(queue) = self.watch_drive()?;
         let left = self.len().await?.saturating_sub(queue.truncation_bytes());
         // A socket may still hold pages of the file.
         let left = left.next_multiple_of(TRUNCATION_BYTES);

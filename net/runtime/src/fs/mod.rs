@@ -35,6 +35,8 @@ pub use names::{
 };
 pub(crate) use pieces::Pieces;
 pub(crate) use queue::{BULK_BYTES_MIN, DriveQueue, Transfer};
-pub use queue::{ClassStats, DriveProgress, DriveStats, IoClass, drive_progress, drive_stats};
+pub use queue::{
+    ClassStats, DriveProgress, DriveStats, DriveWatch, IoClass, drive_progress, drive_stats,
+};
 pub use slab::{SLAB_BYTES, release_all_free_slabs, release_free_slabs, release_free_slabs_slowly};
 pub use slab_remainders::SlabRemainders;

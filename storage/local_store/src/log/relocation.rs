@@ -4,12 +4,16 @@
 //! has changed since the one before. The last pass holds the log's locks, and then the copy is
 //! renamed and the log switches to it. The old directory stays valid for the last checkpoint: the
 //! caller deletes it after the next one. Future directories are garbage after a restart.
+//!
+//! The last pass also copies the extents past the log's end, so the WAL's references resolve in both
+//! directories. An earlier pass cannot, because another leader may still replace them.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::io;
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
 
+use runtime::Mutant;
 use runtime::fs::{self, File, OpenOptions};
 
 use super::error::LogError;
@@ -40,6 +44,8 @@ pub struct Relocation {
     files: BTreeMap<String, FileProgress>,
     /// The files that this pass has yet to copy.
     queue: VecDeque<String>,
+    /// The name and the size of the active segment's file at the last pass.
+    active: Option<(String, u64)>,
     /// The log's generation at the last pass.
     generation: u64,
     unsynced_bytes: u64,
@@ -52,7 +58,7 @@ impl Relocation {
         let future = unique_path(&name, FUTURE_DIR_SUFFIX);
         log.dir.store.create_log_dir(&future).await?;
         let (files, queue) = (BTreeMap::new(), VecDeque::new());
-        Ok(Relocation { log, future, files, queue, generation: 0, unsynced_bytes: 0 })
+        Ok(Relocation { log, future, files, queue, active: None, generation: 0, unsynced_bytes: 0 })
     }
 
     /// Begins a pass, and returns the bytes that it has to copy.
@@ -85,6 +91,7 @@ impl Relocation {
         let is_rewritten = std::mem::replace(&mut self.generation, generation) != generation;
         let mut before = std::mem::take(&mut self.files);
         self.queue.clear();
+        self.active = None;
         let mut remaining = 0;
         for entry in listed {
             let file = file_names::parse(&entry.name);
@@ -96,6 +103,9 @@ impl Relocation {
             // A failed append may have left bytes after the end, which the next one overwrites.
             let is_active = file == Some((active.base_offset, FileKind::Log));
             let len = if is_active { entry.len.min(active.log_bytes.into()) } else { entry.len };
+            if is_active {
+                self.active = Some((entry.name.clone(), entry.len));
+            }
             let version = (len, entry.modified_ms);
             let only_grew =
                 matches!(file, Some((base, FileKind::Log)) if base >= stable_from || !is_rewritten);
@@ -171,11 +181,13 @@ impl Relocation {
         let log = self.log.clone();
         let Some(_maintenance) = log.maintenance.try_acquire(1) else { return Ok(false) };
         let _permit = log.lock().await?;
+        log.prepare().await?;
+        // They would make the old directory look like the last copy of some records.
+        log.truncate_discarded().await?;
         if self.list_changes(true).await? > bytes_max {
             return Ok(false);
         }
-        while self.step().await?.is_some() {}
-        if self.files.values().any(|file| file.copied != Some(file.version.0)) {
+        if !self.copy_queued().await? || !self.copy_extents().await? {
             return Ok(false);
         }
         fs::sync_dir(&self.future).await.map_err(LogError::io("sync", &self.future))?;
@@ -192,6 +204,25 @@ impl Relocation {
         log.set_dir(dir);
         log.forget_listing();
         Ok(true)
+    }
+
+    /// Ends the pass. Returns whether all files are complete.
+    async fn copy_queued(&mut self) -> Result<bool, LogError> {
+        while self.step().await?.is_some() {}
+        Ok(self.files.values().all(|file| file.copied == Some(file.version.0)))
+    }
+
+    /// Extends the complete copy by the bytes that are written ahead: at most what one flush takes,
+    /// and the uncommitted batches. The caller holds the log's lock.
+    async fn copy_extents(&mut self) -> Result<bool, LogError> {
+        if let Some((name, file_bytes)) = self.active.take()
+            && let Some(file) = self.files.get_mut(&name)
+            && !Mutant::RelocationDropsExtents.is_on()
+        {
+            file.version.0 = file_bytes.min(self.log.extents_end().1.into());
+            self.queue.extend((file.copied < Some(file.version.0)).then_some(name));
+        }
+        self.copy_queued().await
     }
 
     /// Keeps the unfinished copy as a stray directory, because its source has failed.

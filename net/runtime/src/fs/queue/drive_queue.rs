@@ -70,12 +70,20 @@ pub struct DriveProgress {
     pub last_piece_end: Option<Instant>,
 }
 
+/// Reports the progress of one drive, and keeps no file on it open.
+pub struct DriveWatch(pub(crate) Arc<DriveQueue>);
+
+impl DriveWatch {
+    /// The drive's progress now.
+    pub fn progress(&self) -> DriveProgress {
+        let state = self.0.current();
+        DriveProgress { is_busy: !state.scheduler.is_idle(), last_piece_end: state.last_piece_end }
+    }
+}
+
 /// The progress of the drives that this process has used.
 pub fn drive_progress() -> impl Iterator<Item = DriveProgress> {
-    world::drives::queues().into_iter().map(|queue| {
-        let state = queue.current();
-        DriveProgress { is_busy: !state.scheduler.is_idle(), last_piece_end: state.last_piece_end }
-    })
+    world::drives::queues().into_iter().map(|queue| DriveWatch(queue).progress())
 }
 
 /// The queues of those drives. Blocks, to read the names of their devices.

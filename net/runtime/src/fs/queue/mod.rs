@@ -21,6 +21,6 @@ mod transfer;
 
 pub use class::IoClass;
 pub(crate) use drive_queue::DriveQueue;
-pub use drive_queue::{DriveProgress, DriveStats, drive_progress, drive_stats};
+pub use drive_queue::{DriveProgress, DriveStats, DriveWatch, drive_progress, drive_stats};
 pub use scheduler::ClassStats;
 pub(crate) use transfer::{BULK_BYTES_MIN, Transfer};
