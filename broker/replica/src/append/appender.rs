@@ -34,6 +34,7 @@ use runtime::time::{Instant, wall_clock_ms};
 use crate::acks::acknowledger::Acknowledger;
 use crate::acks::append_error::{AppendError, Rejected, will_be_retried};
 use crate::acks::append_part::{AppendPart, AppendResponse, Appended, Origin, Proposal};
+use crate::acks::queued_acks::{PENDING_INDEX, QueuedAcks};
 use crate::acks::replica_acks::ReplicaAcks;
 use crate::append::check::{AppendCheck, PendingCheck, is_checked, run_check, without_condition};
 use crate::append::large_batch::LargeBatches;
@@ -75,6 +76,7 @@ pub(crate) struct Request<'a> {
     now_ms: i64,
     producer_clock_ms: i64,
     join: &'a Rc<ProduceJoin>,
+    queued: QueuedAcks,
 }
 
 /// Appends batches to partitions.
@@ -119,10 +121,10 @@ impl Appender {
         source_of: impl Fn(&AppendPart) -> BatchSource,
         mut time_limit: Option<Duration>,
     ) -> Vec<AppendResponse> {
-        let join = ProduceJoin::new();
+        let (join, queued) = (&ProduceJoin::new(), QueuedAcks::default());
         let (now_ms, producer_clock_ms) = (wall_clock_ms(), self.producers.clock_ms());
         let request =
-            Request { origin, source_of: &source_of, now_ms, producer_clock_ms, join: &join };
+            Request { origin, source_of: &source_of, now_ms, producer_clock_ms, join, queued };
         let mut responses = Vec::with_capacity(parts.len());
         let mut waiting = Vec::new();
         let (began, mut is_late) = ((parts.len() > 1).then(Instant::now), false);
@@ -155,7 +157,8 @@ impl Appender {
         if let Some(time_limit) = time_limit.filter(|_| !responds_early(origin))
             && (!waiting.is_empty() || join.is_open())
         {
-            self.acknowledger.wait(&join, time_limit).await;
+            self.acknowledger.wait(join, time_limit).await;
+            request.queued.resolve(&parts, &mut responses);
             self.acknowledger.check_acknowledged(&parts, &mut responses);
         }
         responses
@@ -381,12 +384,10 @@ impl Appender {
             Err(ProposeError::Stopped) => return Err(AppendError::Stopping),
             Err(_) => return Err(AppendError::NotLeader),
         };
-        // A queued batch has no index yet. Its commit implies that a majority holds it.
-        let replica_acks = match (&window, replica_acks) {
-            (None, Some(ReplicaAcks::Durable(_))) => return Ok(Attempt::NoRoom),
-            (None, Some(ReplicaAcks::Held) | None) => None,
-            (Some(_), replica_acks) => replica_acks,
-        };
+        // The commit of a queued batch implies that a majority holds it.
+        let is_implied =
+            |it| it == ReplicaAcks::Held || Mutant::QueuedBatchSkipsReplicaAcks.is_on();
+        let replica_acks = replica_acks.filter(|it| window.is_some() || !is_implied(*it));
         let bytes = entry::ITEM_HEADER_BYTES + stored.len();
         match window.as_ref().map_or_else(|| queues.check_room(bytes), |it| it.check_room(bytes)) {
             Ok(()) => {}
@@ -424,7 +425,8 @@ impl Appender {
             (AppendOutcome::Duplicate(_), _) => {}
         }
         // The original of a duplicate batch is already in the log or in this window.
-        let index = window.map_or(0, |it| it.ticket().index.0 - u64::from(it.is_empty()));
+        let index =
+            window.map_or(PENDING_INDEX, |it| it.ticket().index.0 - u64::from(it.is_empty()));
         let replica_acks = replica_acks.map(|replica_acks| (state.group(), replica_acks, index));
         let log_start_offset = state.earliest_offset();
         let (base_offset, last_offset, log_append_time_ms) = match outcome {
@@ -450,6 +452,7 @@ impl Appender {
                 .wait_commit(last_offset, ProduceTicket::take(request.join));
         }
         if let Some((group, replica_acks, index)) = replica_acks
+            && index != PENDING_INDEX
             && !(committed && replica_acks == ReplicaAcks::Held)
         {
             self.acknowledger.wait_replica_acks(group, replica_acks, index, request.join);
@@ -459,13 +462,16 @@ impl Appender {
             leadership_generation: state.leadership_generation(),
             replica_acks,
         };
-        Ok(Attempt::Done(Appended {
+        drop(state);
+        let appended = Appended {
             base_offset: Offset(base_offset),
             last_offset: Offset(last_offset),
             log_append_time_ms,
             log_start_offset: Offset(log_start_offset),
             proposal,
-        }))
+        };
+        request.queued.watch(&self.acknowledger, &self.backlog, partition, &appended, request.join);
+        Ok(Attempt::Done(appended))
     }
 }
 

@@ -122,11 +122,9 @@ impl ExtentQueues {
     /// Whether the partition can take an extent now.
     pub(super) fn may_write(&self, partition: &Partition, state: &PartitionState) -> bool {
         let voters = self.images.borrow().voters(state.group()).len();
-        // A queued batch has no index yet, for which it could await more than a majority.
-        let suits_peers = || !self.state.detour.is_on() && min_in_sync(state) <= voters / 2 + 1;
         let drive = partition.drive.borrow();
         let is_eligible = self.are_enabled_in(state.group())
-            && (voters == 1 || suits_peers())
+            && (voters == 1 || !self.state.detour.is_on())
             && !state.is_adding()
             && !self.disk.is_full()
             && drive.is_online()
@@ -321,8 +319,4 @@ impl ExtentQueues {
         self.release(bytes);
         self.state.replayed_bytes.update(|replayed| replayed + bytes as u64);
     }
-}
-
-fn min_in_sync(state: &PartitionState) -> usize {
-    usize::try_from(state.config().min_insync_replicas).unwrap_or(1)
 }
