@@ -113,10 +113,12 @@ impl ExtentQueues {
             [_, _, _, ..] if class_of(group) == TopicClass::Standard => FormatVersion::V8,
             _ => return false,
         };
-        // With several drives, the mirrored WAL keeps recent batches when their drive fails.
+        // An older release looks for every extent on the first drive.
+        let suits_drives = !self.shard.node.drives.is_several()
+            || (image.format_version() >= FormatVersion::V13 && image.voters(group).len() > 1);
         image.format_version() >= format
             && self.shard.node.config.extent_bytes_min.is_some()
-            && !self.shard.node.drives.is_several()
+            && suits_drives
     }
 
     /// Whether the partition can take an extent now.
