@@ -4,6 +4,9 @@
 //! holds connections to all replicas, so the times contain no timeout of a client.
 
 mod busy;
+mod extent_moves;
+mod extents;
+pub mod mutants;
 mod sick_disks;
 mod warnings;
 
@@ -70,15 +73,20 @@ impl Trio {
     }
 
     pub fn start(&self, index: usize) {
+        self.start_shards(index, 2);
+    }
+
+    fn start_shards(&self, index: usize, shards: usize) {
         let ([a, b, c], own) = ([0, 1, 2].map(|at| self.nodes[at].ip()), self.nodes[index].ip());
         let text = format!(
             "node.id={index}\nlog.dirs=/data\nlisteners=PLAINTEXT://{own}:9092,C://{own}:9093\n\
              controller.listener.names=C\ncontroller.quorum.voters=0@{a}:9093,1@{b}:9093,2@{c}:9093\n\
-             min.insync.replicas=2\nauto.leader.rebalance.enable=false\nmillrace.shards=2\n\
+             min.insync.replicas=2\nauto.leader.rebalance.enable=false\nmillrace.shards={shards}\n\
              millrace.wal.file.bytes=2097152\nmillrace.memory.bytes=68719476736\n{}",
             self.settings
         );
-        let context = crate::incarnation::start_with(&self.nodes[index], &text, 2, None, |_| ());
+        let context =
+            crate::incarnation::start_with(&self.nodes[index], &text, shards, None, |_| ());
         self.contexts.borrow_mut()[index] = Some(context);
     }
 

@@ -16,11 +16,13 @@ pub(super) struct Drive {
     pub queue: Arc<DriveQueue>,
     /// When the drive will have moved all bytes that it has accepted.
     busy_until_ns: Cell<u64>,
+    moved_bytes: Cell<u64>,
 }
 
 impl Drive {
     /// Waits until the drive has moved `bytes`, after all that it accepted before.
     pub async fn transfer(&self, bytes: u64, bytes_per_second: u64) {
+        self.moved_bytes.update(|moved| moved + bytes);
         let duration_ns = bytes * 1_000_000_000 / bytes_per_second;
         self.busy_until_ns.update(|busy_until| busy_until.max(now_ns()) + duration_ns);
         sleep_until(self.busy_until_ns.get()).await;
@@ -28,6 +30,11 @@ impl Drive {
 }
 
 impl Disk {
+    /// The bytes that all drives have read and written while they had a bandwidth.
+    pub fn moved_bytes(&self) -> u64 {
+        self.drives.values().map(|drive| drive.moved_bytes.get()).sum()
+    }
+
     /// The drive that holds `path`.
     pub(super) fn drive_of(&mut self, path: &Path) -> Rc<Drive> {
         let volume = self.volume_of(path).map_or(Path::new("/"), |(dir, _)| dir).to_owned();

@@ -1,0 +1,23 @@
+//! The mutants that a test of these scenarios catches, because random runs rarely reach them.
+
+use crate::mutants::choose;
+use runtime::Mutant;
+
+/// Each is passed to [`assert_caught`].
+pub const CAUGHT: &[Mutant] = &[
+    Mutant::ExtentBeforeDriveCheckpoint,
+    Mutant::QueuedBatchSkipsReplicaAcks,
+    Mutant::RelocationDropsExtents,
+    Mutant::RunsWhileVoterDown,
+];
+
+/// Checks that `scenario` fails under `mutant`, with a message that contains `failure`.
+pub(super) fn assert_caught(mutant: Mutant, failure: &str, scenario: fn()) {
+    choose(Some(mutant));
+    let result = std::panic::catch_unwind(scenario);
+    choose(None);
+    let panic = result.expect_err("the mutant is caught");
+    let message = panic.downcast_ref::<String>().map(String::as_str);
+    let message = message.or(panic.downcast_ref::<&str>().copied());
+    assert!(message.is_some_and(|it| it.contains(failure)), "{mutant:?}: {message:?}");
+}
