@@ -46,6 +46,8 @@ pub struct NodeSetup {
     /// How long compaction keeps expired tombstones and markers for an absent replica. Only the
     /// simulator changes it.
     pub replica_absence_ms_max: i64,
+    /// Uploads use a few tiny parts, so that the simulator's tiny segments have several.
+    pub wants_tiny_uploads: bool,
     /// Called once, on shard 0, when the node is ready.
     pub on_ready: fn(&NodeContext),
 }
@@ -63,6 +65,7 @@ impl NodeSetup {
             wants_small_wal_files: false,
             relay_nodes_min: RELAY_NODES_MIN,
             replica_absence_ms_max: REPLICA_ABSENCE_MS_MAX,
+            wants_tiny_uploads: cfg!(simulation),
             on_ready: |_| (),
         })
     }

@@ -9,9 +9,12 @@ use runtime::time::{Instant, sleep};
 
 /// A block ends at the first batch boundary after this size. The simulator's segments are tiny.
 pub(crate) const BLOCK_BYTES: usize = if cfg!(simulation) { 512 } else { 1 << 20 };
-const PART_BLOCKS_MAX: usize = if cfg!(simulation) { 4 } else { 8 };
-/// Parts that a shard assembles or uploads at a time.
-const PARTS_MAX: usize = 4;
+const PART_BYTES_MAX: usize = 8 << 20;
+/// The parts in flight of an upload that keeps up: more would only take the network from clients
+/// in bursts. A small budget shrinks the parts before it has fewer.
+pub(crate) const STEADY_PARTS: usize = 4;
+/// Each part in flight takes a connection, out of the descriptors that are set aside for a shard.
+pub(crate) const PARTS_MAX: usize = 16;
 
 /// How a shard divides its share of memory.
 #[derive(Clone, Copy)]
@@ -27,15 +30,21 @@ impl MemoryPlan {
     /// Uploads get up to a third of the shard's share of memory; the caches default to the rest.
     pub fn of(node: &NodeContext) -> MemoryPlan {
         let share = node.memory.shard_bytes(MemoryShare::Remote);
-        let blocks = share / 3 / BLOCK_BYTES;
-        let parts = blocks.clamp(1, PARTS_MAX);
-        let part_bytes = (blocks / parts).clamp(1, PART_BLOCKS_MAX) * BLOCK_BYTES;
+        let tiny_bytes = node.setup.wants_tiny_uploads.then_some(STEADY_PARTS * 4 * BLOCK_BYTES);
+        let (parts, part_bytes) = divide((share / 3).min(tiny_bytes.unwrap_or(usize::MAX)));
         let mut cache_bytes = node.config.remote.cache_bytes;
         if node.config.values.set_value("millrace.remote.cache.bytes").is_none() {
             cache_bytes = cache_bytes.min(share.saturating_sub(parts * part_bytes));
         }
         MemoryPlan { parts, part_bytes, cache_bytes }
     }
+}
+
+/// The number and the size of the parts that fit into `bytes`.
+fn divide(bytes: usize) -> (usize, usize) {
+    let part_bytes = (bytes / STEADY_PARTS / BLOCK_BYTES).max(1) * BLOCK_BYTES;
+    let part_bytes = part_bytes.min(PART_BYTES_MAX);
+    ((bytes / part_bytes).clamp(1, PARTS_MAX), part_bytes)
 }
 
 /// Spaces transfers so that they average a rate.
@@ -60,5 +69,18 @@ impl Throttle {
             }
             sleep(pause.min(RECHECK_INTERVAL)).await;
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn parts_follow_the_memory_and_never_exceed_it() {
+        let in_mib = |mib: usize| divide(mib << 20);
+        assert_eq!([0, 2, 8].map(in_mib), [(1, 1 << 20), (2, 1 << 20), (4, 2 << 20)]);
+        assert_eq!([32, 81, 999].map(in_mib), [4, 10, 16].map(|parts| (parts, 8 << 20)));
+        assert!((1..200).all(|mib| in_mib(mib).0 * in_mib(mib).1 <= mib << 20));
     }
 }

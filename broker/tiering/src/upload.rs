@@ -29,7 +29,7 @@ use runtime::time::sleep;
 
 use crate::backup::Job;
 use crate::changes::Changes;
-use crate::limits::{BLOCK_BYTES, Throttle};
+use crate::limits::{BLOCK_BYTES, PARTS_MAX, STEADY_PARTS, Throttle};
 use crate::object_writer::ObjectWriter;
 use crate::salvage::{Salvage, Salvaged};
 use crate::store::Store;
@@ -74,6 +74,7 @@ struct Upload<'a> {
     accepts_loss: bool,
     /// The parts on their way to the store, oldest first.
     writes: VecDeque<Task<Result<(), StoreError>>>,
+    writes_max: usize,
 }
 
 /// Uploads the segments of a shard.
@@ -116,7 +117,9 @@ impl Uploader {
         };
         let writer = ObjectWriter::new(bucket, self.window.clone(), is_wanted);
         let mut upload = self.begin(partition, writer, dir, name);
-        // Uploads that lag keep the disk from being freed, so they get a larger share of it.
+        // Uploads that lag keep the disk from being freed, so they get a larger share of it, and
+        // all parts that the shard has memory for.
+        upload.writes_max = if is_lagging { PARTS_MAX } else { STEADY_PARTS };
         let class = if is_lagging { IoClass::Recovery } else { IoClass::Upkeep };
         let written = class.run(upload.write_objects()).await;
         let written = upload.end(written).await;
@@ -176,6 +179,7 @@ impl Uploader {
             uploaded: Uploaded::default(),
             accepts_loss: false,
             writes: VecDeque::new(),
+            writes_max: STEADY_PARTS,
         }
     }
 }
@@ -260,8 +264,7 @@ impl Upload<'_> {
     /// Reads the next part and starts writing it. If lost records end the part, or there is none
     /// before them, returns the offset after them.
     async fn start_part(&mut self) -> Result<Option<i64>, UploadError> {
-        const WRITES_MAX: usize = 4;
-        if self.writes.len() >= WRITES_MAX
+        if self.writes.len() >= self.writes_max
             && let Some(oldest) = self.writes.pop_front()
         {
             oldest.await?;
