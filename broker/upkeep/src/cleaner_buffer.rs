@@ -1,4 +1,4 @@
-//! Lends the node's `log.cleaner.dedupe.buffer.size` to the cleaners of its shards.
+//! Lends the node's memory for key maps to the cleaners of its shards.
 //!
 //! Lives on: the metadata shard grants, in order of arrival. A pass takes what its dirty records
 //! need, so small passes run concurrently and a large one may have the whole buffer. An equal split
@@ -8,6 +8,7 @@ use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
+use config::NodeConfig;
 use context::{Images, MemoryShare, Router, ShardContext, Sharded};
 use local_store::cleaner::OffsetMap;
 use metadata::METADATA_SHARD;
@@ -43,18 +44,12 @@ impl Sharded for CleanerBuffer {
 }
 
 impl CleanerBuffer {
-    /// Runs `pass` with the size of a key map for `keys` keys, or of the whole buffer if that is less.
+    /// Runs `pass` with the size of a key map for `keys` keys, or of the largest map if that is less.
     /// One call at a time per shard.
     pub async fn lend<T>(self: &Rc<Self>, keys: u64, pass: impl AsyncFnOnce(usize) -> T) -> T {
         let memory = &self.shard.node.memory;
-        let total = self
-            .images
-            .settings()
-            .cleaner_buffer_bytes
-            .min(memory.bytes(MemoryShare::Cleaner))
-            .max(1);
-        let bytes = OffsetMap::bytes_for(keys).min(total);
-        let (id, parts) = (self.shard.id, bytes.div_ceil(total.div_ceil(PARTS)));
+        let (id, share_bytes) = (self.shard.id, memory.bytes(MemoryShare::Cleaner));
+        let (bytes, parts) = size_map(&self.images.settings(), share_bytes, keys);
         let grant = move |there: Rc<Self>| async move {
             // The permit of a pass that was cancelled.
             there.grants.granted.borrow_mut().remove(&id);
@@ -69,5 +64,39 @@ impl CleanerBuffer {
             there.grants.granted.borrow_mut().remove(&id);
         });
         result
+    }
+}
+
+/// The bytes of a map for `keys` keys, and the parts of the buffer that it takes.
+///
+/// A configured `log.cleaner.dedupe.buffer.size` is the whole buffer. The default limits only one
+/// map: a segment of small records needs all of it, so one shard would compact at a time.
+fn size_map(settings: &NodeConfig, share_bytes: usize, keys: u64) -> (usize, usize) {
+    let map_bytes_max = settings.cleaner_buffer_bytes.min(share_bytes).max(1);
+    let total = match settings.values.set_value("log.cleaner.dedupe.buffer.size") {
+        Some(_) => map_bytes_max,
+        None => share_bytes.max(1),
+    };
+    let bytes = OffsetMap::bytes_for(keys).min(map_bytes_max);
+    (bytes, bytes.div_ceil(total.div_ceil(PARTS)))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The MiB of each map of a large pass, and how many shards have one at a time.
+    fn large_passes(properties: &str, share_mib: usize) -> (usize, usize) {
+        let properties = format!("node.id=1\nlog.dirs=/x\n{properties}");
+        let (settings, _) = NodeConfig::from_properties(&properties).unwrap();
+        let (bytes, parts) = size_map(&settings, share_mib << 20, 10_000_000);
+        (bytes >> 20, PARTS / parts)
+    }
+
+    #[test]
+    fn large_passes_fill_the_share_of_memory_unless_the_buffer_is_configured() {
+        assert_eq!(large_passes("", 4_096), (128, 32));
+        assert_eq!(large_passes("", 40), (40, 1));
+        assert_eq!(large_passes("log.cleaner.dedupe.buffer.size=134217728", 4_096), (128, 1));
     }
 }

@@ -25,7 +25,7 @@ pub(super) const KEYS: &[Key] = &[
     double("log.cleaner.io.max.bytes.per.second", V1).default("1.7976931348623157E308").dynamic()
         .no_effect(CLEANER),
     long("log.cleaner.dedupe.buffer.size", V1).default("134217728").dynamic()
-        .applied("Memory of the node for the keys of running compactions, 24 bytes each; at most 4% of millrace.memory.bytes. It is allocated only while needed. A log with more keys is compacted in several passes."),
+        .applied("Memory of the node for the keys of running compactions, 24 bytes each; at most 4% of millrace.memory.bytes. If unset, each compaction may take the default, within that 4%. It is allocated only while needed. A log with more keys is compacted in several passes."),
     int("log.cleaner.io.buffer.size", V1).default("524288").valid(AtLeast(0)).dynamic()
         .no_effect(CLEANER),
     double("log.cleaner.io.buffer.load.factor", V1).default("0.9").dynamic()
