@@ -83,13 +83,15 @@ impl FileData {
         let start = pos as usize;
         let end = start + bytes.len();
         self.remember(start.min(self.content.len()), end);
-        if self.content.len() < end {
-            self.content.resize(end, 0);
+        if self.content.len() < start {
+            self.content.resize(start, 0);
         }
         // Writing makes whole pages dirty again.
         let pages = (start / PAGE * PAGE / SECTOR)..(end.next_multiple_of(PAGE) / SECTOR);
         self.failed_sectors.retain(|&sector| !pages.contains(&(sector as usize)));
-        self.content[start..end].copy_from_slice(bytes);
+        let (within, appended) = bytes.split_at(end.min(self.content.len()) - start);
+        self.content[start..start + within.len()].copy_from_slice(within);
+        self.content.extend_from_slice(appended);
     }
 
     pub fn set_len(&mut self, len: usize) {
@@ -102,7 +104,13 @@ impl FileData {
     pub fn extend_durably(&mut self, len: usize) {
         assert!(self.is_durable(), "the file has unsynced writes");
         if len > self.content.len() {
-            self.content.resize(len, 0);
+            // Zeros that are never written take no memory; a hundred shards have gigabytes of them.
+            let old = std::mem::replace(&mut self.content, vec![0; len]);
+            for (new, old) in self.content.chunks_mut(PAGE).zip(old.chunks(PAGE)) {
+                if *old != [0; PAGE] {
+                    new[..old.len()].copy_from_slice(old);
+                }
+            }
             self.durable_len = len;
             // A sync in progress has the earlier length, and must not restore it.
             self.stable_snapshot = self.snapshots.get() + 1;

@@ -2,6 +2,9 @@
 //! partition reads, WAL syncs and time on a busy drive. `--nocapture` prints the counts.
 
 mod busy_drive;
+mod distant_store;
 mod fetches;
+mod hosts;
+mod large_host;
 mod node;
 mod syncs;
