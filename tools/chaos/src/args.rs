@@ -27,8 +27,8 @@ pub struct Args {
     /// Seconds from one fault to the next
     #[arg(long, default_value_t = 30)]
     pub slot: u64,
-    /// Total records per second of all producers
-    #[arg(long, default_value_t = 600)]
+    /// Total records per second of all producers (with --drives, the default is 40)
+    #[arg(long, default_value_t = 600, default_value_if("drives", "true", "40"))]
     pub rate: u64,
     /// Partitions of the topic
     #[arg(long, default_value_t = 12)]
@@ -48,6 +48,9 @@ pub struct Args {
     /// Write every batch as an extent on all replicas, however small it is
     #[arg(long, conflicts_with = "storage_mix")]
     pub extents: bool,
+    /// Give every node two disks, and write large records; the faults are kills and power cuts
+    #[arg(long, conflicts_with_all = ["storage_mix", "extents", "durability"])]
+    pub drives: bool,
     /// Run without the Java clients
     #[arg(long)]
     pub no_java: bool,

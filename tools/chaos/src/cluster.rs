@@ -75,6 +75,12 @@ impl Cluster {
             Fault::Pause { node } | Fault::Lead { node } => {
                 self.node(*node).process.signal(Signal::STOP)?;
             }
+            Fault::PowerCutDrive { node, drive } => {
+                self.inject(&Fault::PowerCutAll { spared: Spared::Some })?;
+                self.node(*node).set_drive_missing(*drive, true)?;
+                self.start()?;
+                self.nodes.iter_mut().for_each(|node| node.excused = false);
+            }
             Fault::FullDisk { node, left } => self.node(*node).disk.fill(*left)?,
             Fault::SlowDisk { node, delay_ms } => {
                 self.node(*node).disk.disk.set_delay(Duration::from_millis(*delay_ms));
@@ -136,6 +142,9 @@ impl Cluster {
         match fault {
             Fault::Pause { node } | Fault::Lead { node } => {
                 self.node(*node).process.signal(Signal::CONT)?;
+            }
+            Fault::PowerCutDrive { node, drive } => {
+                self.node(*node).set_drive_missing(*drive, false)?;
             }
             Fault::FullDisk { node, .. } => self.node(*node).disk.empty()?,
             Fault::SlowDisk { node, .. } => self.node(*node).disk.disk.set_delay(Duration::ZERO),

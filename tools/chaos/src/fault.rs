@@ -22,6 +22,11 @@ pub enum Fault {
     PowerCutAll {
         spared: Spared,
     },
+    /// All machines lose power, and this one runs without a drive until the fault is healed.
+    PowerCutDrive {
+        node: usize,
+        drive: usize,
+    },
     /// SIGSTOP: the process exists but does nothing.
     Pause {
         node: usize,
@@ -88,6 +93,7 @@ impl Fault {
             Fault::KillAll => "kill-all",
             Fault::PowerCut { .. } => "power-cut",
             Fault::PowerCutAll { .. } => "power-cut-all",
+            Fault::PowerCutDrive { .. } => "power-cut-drive",
             Fault::Pause { .. } => "pause",
             Fault::Lead { .. } => "lead",
             Fault::Isolate { .. } => "isolate",
@@ -136,9 +142,10 @@ impl Fault {
             | Fault::Lead { node }
             | Fault::Replace { node }
             | Fault::DiskError { node } => vec![*node],
-            Fault::KillAll | Fault::PowerCutAll { .. } | Fault::RollingRestart => {
-                (1..=nodes).collect()
-            }
+            Fault::KillAll
+            | Fault::PowerCutAll { .. }
+            | Fault::PowerCutDrive { .. }
+            | Fault::RollingRestart => (1..=nodes).collect(),
             Fault::Both(one, other) => [one.nodes(nodes), other.nodes(nodes)].concat(),
             _ => Vec::new(),
         }
@@ -161,6 +168,9 @@ impl fmt::Display for Fault {
             }
             Fault::PowerCutAll { spared: what } => {
                 write!(f, "power cut of all nodes at once, {}", spared(what))
+            }
+            Fault::PowerCutDrive { node, drive } => {
+                write!(f, "power cut of all nodes, node {node} starts without drive {drive}")
             }
             Fault::Pause { node } => write!(f, "pause of node {node}"),
             Fault::Lead { node } => {

@@ -21,6 +21,8 @@ use std::time::{Duration, Instant};
 pub const TOPIC: &str = "chaos";
 /// Upper bound on the variable part of a record's size, in bytes.
 const SIZE: u64 = 300;
+/// The same with `--drives`.
+pub const LARGE_SIZE: u64 = 128 << 10;
 const GROUP: &str = "chaos-group";
 /// Process numbers reserved per role: a producer takes the next one after a fatal error.
 const PROCESSES_PER_ROLE: u32 = 1000;
@@ -83,6 +85,7 @@ struct Running {
 pub struct Load {
     bootstrap: String,
     partitions: u32,
+    size: u64,
     transactions: bool,
     clients: Clients,
     recorder: Arc<Recorder>,
@@ -105,6 +108,7 @@ impl Load {
         Self {
             bootstrap,
             partitions,
+            size: if args.drives { LARGE_SIZE } else { SIZE },
             transactions,
             clients,
             recorder,
@@ -122,7 +126,7 @@ impl Load {
     fn start(&self, name: &'static str, words: &[OsString], roles: Value) -> Result<Running> {
         let request = json!({
             "bootstrap": self.bootstrap, "topic": TOPIC, "partitions": self.partitions,
-            "size": SIZE, "transactions": self.transactions, "roles": roles,
+            "size": self.size, "transactions": self.transactions, "roles": roles,
         });
         let (program, args) = words.split_first().context("an empty command")?;
         let mut command = Command::new(program);

@@ -4,7 +4,7 @@ use crate::args::{Args, Durability};
 use crate::disk::Spared;
 use crate::disk_server::MountedDisk;
 use crate::seeded::Seeded;
-use crate::{network, storage_mix};
+use crate::{load, network, storage_mix};
 use anyhow::{Context, Result};
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -41,7 +41,7 @@ impl Node {
             MountedDisk::create(base, &name, &media, args.disk_mb << 20)
         };
         let disk = mount(id.to_string())?;
-        let has_second = args.storage_mix && storage_mix::has_second_drive(id);
+        let has_second = args.drives || args.storage_mix && storage_mix::has_second_drive(id);
         let second_disk = has_second.then(|| mount(format!("{id}b"))).transpose()?;
         let mut others: Vec<Member> =
             (1..=args.nodes as usize).map(|id| member(id, disk.root.clone())).collect();
@@ -57,6 +57,10 @@ impl Node {
         }
         if args.extents {
             settings += storage_mix::ALL_EXTENTS;
+        }
+        if args.drives {
+            // Most records are then extents, with small ones from the WAL between them.
+            settings += &format!("millrace.extent.min.bytes={}\n", load::LARGE_SIZE / 4);
         }
         if let Some(second) = &second_disk {
             let dirs = [member.data(), second.root.join("data")];
@@ -99,6 +103,14 @@ impl Node {
     /// The text of the node's metrics endpoint.
     pub fn metrics(&self) -> Result<String> {
         Ok(testkit::http::get(self.member.http(), "/metrics", READY_TIMEOUT)?.1)
+    }
+
+    /// Takes the data directory of one disk away, or brings it back.
+    pub fn set_drive_missing(&self, drive: usize, is_missing: bool) -> Result<()> {
+        let root = &self.disks().nth(drive).context("the node has no such disk")?.root;
+        let (from, to) = if is_missing { ("data", "away") } else { ("away", "data") };
+        fs::rename(root.join(from), root.join(to))?;
+        Ok(fs::File::open(root)?.sync_all()?)
     }
 
     fn disks(&self) -> impl Iterator<Item = &MountedDisk> {

@@ -90,6 +90,7 @@ impl Running<'_> {
     /// Runs one slot: injects the fault, heals it, and leaves the remaining time for recovery.
     fn run_slot(&mut self, step: &Step) -> Result<()> {
         let end = Instant::now() + Duration::from_secs(self.args.slot);
+        self.check_extents();
         self.recorder.begin_slot();
         let (from, clock) = (now(), self.began.elapsed().as_secs());
         println!("{clock:>6} s  {}", step.fault);
@@ -108,6 +109,19 @@ impl Running<'_> {
             ));
         }
         Ok(())
+    }
+
+    /// With `--drives`, every node must have written extents since its last start.
+    fn check_extents(&mut self) {
+        if !self.args.drives {
+            return;
+        }
+        let of_node = |node: &Node| Ok(testkit::http::extent_bytes(&node.metrics()?));
+        match self.cluster.nodes.iter().map(of_node).collect::<Result<Vec<u64>>>() {
+            Ok(bytes) if !bytes.contains(&0) => println!("          {bytes:?} bytes of extents"),
+            Ok(bytes) => self.fail(format!("a node has written no extents: {bytes:?} bytes")),
+            Err(error) => self.fail(format!("{error:#}")),
+        }
     }
 
     fn fail(&mut self, why: String) {
@@ -145,6 +159,7 @@ impl Running<'_> {
     /// Stops the load, reads everything back, stops the nodes and runs the checker.
     fn conclude(mut self, seed: u64, out: &Path) -> Result<bool> {
         println!("{:>6} s  final read", self.began.elapsed().as_secs());
+        self.check_extents();
         let notes = self.load.finish();
         if self.args.transactions
             && let Err(error) =

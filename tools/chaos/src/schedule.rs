@@ -44,7 +44,7 @@ const fn kind(
     Kind { name, weight, loses, make }
 }
 
-const KINDS: [Kind; 19] = [
+const KINDS: [Kind; 20] = [
     kind("calm", 1, Loses::Nothing, |_, _| Fault::Calm),
     kind("kill", 4, Loses::Memory, |s, n| Fault::Kill { node: node(s, n) }),
     kind("kill-all", 1, Loses::AllMemory, |_, _| Fault::KillAll),
@@ -53,6 +53,10 @@ const KINDS: [Kind; 19] = [
         spared: spared(s),
     }),
     kind("power-cut-all", 2, Loses::AllMemory, |s, _| Fault::PowerCutAll { spared: spared(s) }),
+    kind(WITHOUT_DRIVE, 3, Loses::AllMemory, |s, n| Fault::PowerCutDrive {
+        node: node(s, n),
+        drive: *s.pick(&[0, 1]),
+    }),
     kind("pause", 3, Loses::Nothing, |s, n| Fault::Pause { node: node(s, n) }),
     kind("lead", 3, Loses::Nothing, |s, n| Fault::Lead { node: node(s, n) }),
     kind("isolate", 2, Loses::Nothing, |s, n| Fault::Isolate { node: node(s, n) }),
@@ -75,8 +79,10 @@ const KINDS: [Kind; 19] = [
     kind("both", 4, Loses::Memory, both),
 ];
 
-/// The faults of `--storage-mix`. The others assume three replicas or one drive.
+/// The faults of `--storage-mix` and `--drives`. The others assume three replicas or one drive.
 const CRASHES: [&str; 2] = ["kill", "power-cut"];
+/// The fault that only `--drives` has.
+const WITHOUT_DRIVE: &str = "power-cut-drive";
 
 pub fn names() -> Vec<&'static str> {
     KINDS.iter().map(|kind| kind.name).collect()
@@ -147,7 +153,10 @@ pub fn steps(args: &Args, seed: u64) -> Vec<Step> {
     let kinds: Vec<&Kind> = KINDS
         .iter()
         .filter(|kind| args.durability == Durability::Disk || kind.loses != Loses::AllMemory)
-        .filter(|kind| !args.storage_mix || CRASHES.iter().any(|it| kind.name.starts_with(it)))
+        .filter(|kind| args.drives || kind.name != WITHOUT_DRIVE)
+        .filter(|kind| {
+            !(args.storage_mix || args.drives) || CRASHES.iter().any(|it| kind.name.starts_with(it))
+        })
         .filter(|kind| {
             args.only.is_empty() || args.only.iter().any(|only| kind.name.contains(only))
         })
@@ -200,7 +209,7 @@ mod tests {
 
     #[test]
     fn every_fault_is_scheduled() {
-        let all = steps(&args("--minutes 30"), 3);
+        let all = ["--minutes 30", "--drives"].map(|line| steps(&args(line), 3)).concat();
         let seen: BTreeSet<&str> = all.iter().map(|step| step.fault.name()).collect();
         assert_eq!(seen, BTreeSet::from_iter(names()));
     }

@@ -1,7 +1,6 @@
 //! `--storage-mix`: extents, mirrored WALs and tiered storage in one run.
 //!
-//! A node writes extents only if it has one drive, and differently for partitions with one replica.
-//! So node 1 has one drive and the others have two, and every second partition has one replica. The
+//! Node 1 has one drive and the others have two, and every second partition has one replica. The
 //! topic is tiered and keeps little locally, so the final read comes from the object store.
 
 use crate::load::TOPIC;
@@ -52,9 +51,7 @@ pub fn create_topic(bootstrap: &str, nodes: u32, partitions: u32) -> Result<()> 
 /// Fails if the nodes' `metrics` show that the run did not raise these counters.
 pub fn check_use(metrics: &str, counters: [&str; 2]) -> Result<()> {
     for name in counters {
-        let samples = metrics.lines().filter(|line| line.starts_with(name));
-        let mut values = samples.filter_map(|line| line.rsplit(' ').next()?.parse::<f64>().ok());
-        ensure!(values.any(|value| value > 0.0), "{name} is 0 on every node");
+        ensure!(testkit::http::metric_sum(metrics, name) > 0.0, "{name} is 0 on every node");
     }
     Ok(())
 }

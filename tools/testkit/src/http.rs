@@ -45,6 +45,18 @@ fn exchange(address: SocketAddr, request: &str, timeout: Duration) -> Result<(u1
     Ok((status.context("the response has no status code")?, body.to_owned()))
 }
 
+/// The sum of all samples of a metric in the text of `/metrics`.
+pub fn metric_sum(metrics: &str, name: &str) -> f64 {
+    let samples = metrics.lines().filter(|line| line.split(['{', ' ']).next() == Some(name));
+    samples.filter_map(|line| line.rsplit(' ').next()?.parse::<f64>().ok()).sum()
+}
+
+/// The bytes that a node has written only once since its start, as a leader or as a follower.
+pub fn extent_bytes(metrics: &str) -> u64 {
+    let names = ["millrace_produce_extent_bytes_total", "millrace_follower_extent_bytes_total"];
+    names.iter().map(|name| metric_sum(metrics, name) as u64).sum()
+}
+
 /// Whether `/ready` responds 200 within half a second.
 pub fn is_ready(address: SocketAddr) -> bool {
     matches!(get(address, "/ready", Duration::from_millis(500)), Ok((200, _)))
