@@ -68,3 +68,14 @@ fn a_cluster_opens_older_data_after_a_clean_stop() {
 fn a_cluster_opens_older_data_after_a_kill() {
     open_all(Kind::CLUSTER_KILLED);
 }
+
+#[test]
+fn a_cluster_with_two_drives_opens_older_extents_and_lost_ranges() {
+    let has_drives = |folder: &PathBuf| {
+        let name = folder.file_name().unwrap().to_str().unwrap();
+        name[1..].split('-').next().unwrap().parse::<i16>().unwrap() >= fixture::DRIVES_VERSION_MIN
+    };
+    let kind = Kind::DRIVES_KILLED;
+    let archives = folders().into_iter().filter(has_drives).map(|folder| kind.archive(&folder));
+    check_all(archives, |binary, archive| fixture::open(binary, kind, archive));
+}

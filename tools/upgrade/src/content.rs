@@ -18,14 +18,14 @@ use crate::snapshot;
 pub const EVENTS: &str = "events";
 pub const RECORDS_PER_BATCH: i32 = 3;
 pub const FREQUENT_CHECKPOINTS: Duration = Duration::from_millis(200);
+pub const NO_CHECKPOINTS: Duration = Duration::from_secs(3600);
 
-const NO_CHECKPOINTS: Duration = Duration::from_secs(3600);
 const COMPACTED: Partition<'_> = ("compacted", 0);
 const TRIMMED: Partition<'_> = ("trimmed", 0);
 const CODECS: [Codec; 5] = [Codec::None, Codec::Gzip, Codec::Snappy, Codec::Lz4, Codec::Zstd];
 pub const TIMESTAMP_MS: i64 = 1_700_000_000_000;
 
-/// Starts the nodes on empty directories, writes the content and leaves them running. Returns the
+/// Starts the nodes, writes the content and leaves them running. Returns the
 /// format version.
 pub fn write(deployment: &mut Deployment, has_checkpoints: bool) -> Result<i16> {
     let requests = deployment.requests();

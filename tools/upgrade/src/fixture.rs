@@ -13,10 +13,12 @@ use tempfile::TempDir;
 use testkit::address::own_host;
 
 use crate::content::{self, FREQUENT_CHECKPOINTS};
-use crate::deployment::Deployment;
+use crate::deployment::{DRIVES, Deployment};
 use crate::requests::TIMEOUT;
-use crate::{probes, snapshot};
+use crate::{lost_range, probes, snapshot};
 
+/// The first format version with extents on several drives, and with [`Kind::DRIVES_KILLED`].
+pub const DRIVES_VERSION_MIN: i16 = 13;
 pub(crate) const SNAPSHOT: &str = "snapshot.txt";
 
 /// The nodes' registrations keep these addresses, and a node that opens the fixture may dial them.
@@ -27,21 +29,29 @@ pub(crate) const WRITER_HOSTS: [Ipv4Addr; 3] =
 #[derive(Clone, Copy, Debug)]
 pub struct Kind {
     nodes: usize,
+    drives: usize,
     /// Ended by `kill -9` instead of a clean shutdown.
     is_killed: bool,
 }
 
 impl Kind {
-    pub const SINGLE_STOPPED: Kind = Kind { nodes: 1, is_killed: false };
-    pub const SINGLE_KILLED: Kind = Kind { nodes: 1, is_killed: true };
-    pub const CLUSTER_STOPPED: Kind = Kind { nodes: 3, is_killed: false };
-    pub const CLUSTER_KILLED: Kind = Kind { nodes: 3, is_killed: true };
+    pub const SINGLE_STOPPED: Kind = Kind { nodes: 1, drives: 1, is_killed: false };
+    pub const SINGLE_KILLED: Kind = Kind { nodes: 1, drives: 1, is_killed: true };
+    pub const CLUSTER_STOPPED: Kind = Kind { nodes: 3, drives: 1, is_killed: false };
+    pub const CLUSTER_KILLED: Kind = Kind { nodes: 3, drives: 1, is_killed: true };
+    /// It has extents on both drives, and a lost range.
+    pub const DRIVES_KILLED: Kind = Kind { nodes: 3, drives: 2, is_killed: true };
+    /// The kinds that every format version has.
     pub const ALL: [Kind; 4] =
         [Kind::SINGLE_STOPPED, Kind::SINGLE_KILLED, Kind::CLUSTER_STOPPED, Kind::CLUSTER_KILLED];
 
     /// The archive of this kind in the folder of a format version.
     pub fn archive(self, folder: &Path) -> PathBuf {
-        let size = if self.nodes == 1 { "single" } else { "cluster" };
+        let size = match (self.nodes, self.drives) {
+            (1, _) => "single",
+            (_, 1) => "cluster",
+            _ => "drives",
+        };
         let end = if self.is_killed { "killed" } else { "stopped" };
         folder.join(format!("{size}-{end}.tar.gz"))
     }
@@ -51,8 +61,15 @@ impl Kind {
 pub fn write(binary: &Path, kind: Kind, folder_of: impl Fn(i16) -> PathBuf) -> Result<i16> {
     let dir = tempfile::tempdir()?;
     let deployment = Deployment::new(binary, dir.path(), &WRITER_HOSTS[..kind.nodes]);
-    let version = deployment.run(|deployment| {
+    let version = deployment.with_drives(kind.drives).run(|deployment| {
+        if kind.drives > 1 {
+            lost_range::write(deployment)?;
+        }
         let version = content::write(deployment, false)?;
+        ensure!(
+            kind.drives == 1 || !deployment.extent_bytes()?.contains(&0),
+            "a node has no extents"
+        );
         let requests = deployment.requests();
         fs::write(dir.path().join(SNAPSHOT), snapshot::take(&requests)?)?;
         deployment.cluster.check_alive()?;
@@ -62,8 +79,13 @@ pub fn write(binary: &Path, kind: Kind, folder_of: impl Fn(i16) -> PathBuf) -> R
         }
         Ok(version)
     })?;
-    let nodes = Vec::from_iter((1..=kind.nodes).map(|id| format!("node-{id}/data")));
-    pack(dir.path(), &nodes, &kind.archive(&folder_of(version)))?;
+    let dirs = |id| DRIVES[..kind.drives].iter().map(move |name| format!("node-{id}/{name}"));
+    let nodes = Vec::from_iter((1..=kind.nodes).flat_map(dirs));
+    let archive = kind.archive(&folder_of(version));
+    pack(dir.path(), &nodes, &archive)?;
+    if kind.drives > 1 {
+        open(binary, kind, &archive).context("the new fixture does not open")?;
+    }
     Ok(version)
 }
 
@@ -90,9 +112,10 @@ pub(crate) fn unpack(archive: &Path) -> Result<(TempDir, String)> {
 pub fn open(binary: &Path, kind: Kind, archive: &Path) -> Result<()> {
     let (dir, expected) = unpack(archive)?;
     let hosts: Vec<Ipv4Addr> = (0..kind.nodes).map(|_| own_host()).collect();
-    Deployment::new(binary, dir.path(), &hosts).run(|deployment| {
+    Deployment::new(binary, dir.path(), &hosts).with_drives(kind.drives).run(|deployment| {
         deployment.start(FREQUENT_CHECKPOINTS)?;
-        probes::check_upgraded(deployment, &expected)
+        probes::check_upgraded(deployment, &expected)?;
+        if kind.drives > 1 { lost_range::check(&deployment.requests()) } else { Ok(()) }
     })
 }
 

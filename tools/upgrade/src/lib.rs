@@ -13,6 +13,7 @@ mod content;
 mod deployment;
 pub mod fixture;
 mod load;
+mod lost_range;
 mod probes;
 mod requests;
 pub mod rolling;

@@ -20,6 +20,9 @@ const GROUP: &str = "load";
 const PARTITIONS: usize = 6;
 const RECORDS_PER_BATCH: i32 = 20;
 const RECORD_BYTES: usize = 200;
+/// One batch in this many exceeds the default of `millrace.extent.min.bytes`.
+const LARGE_BATCH_INTERVAL: i64 = 10;
+const LARGE_RECORD_BYTES: usize = 12_000;
 /// How far every consumer must advance to count as progress.
 const PROGRESS_RECORDS: i64 = 200;
 
@@ -133,7 +136,10 @@ impl Load {
 }
 
 fn value(offset: i64) -> Vec<u8> {
-    format!("{offset:RECORD_BYTES$}").into_bytes()
+    let is_large = offset / i64::from(RECORDS_PER_BATCH) % LARGE_BATCH_INTERVAL == 0;
+    let (number, bytes) =
+        (offset.to_string(), if is_large { LARGE_RECORD_BYTES } else { RECORD_BYTES });
+    (" ".repeat(bytes - number.len()) + &number).into_bytes()
 }
 
 /// Checks that the records are numbered consecutively from `first`, and returns the next number.

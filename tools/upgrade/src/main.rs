@@ -24,7 +24,7 @@ fn main() -> ExitCode {
 /// Returns the number of checks that passed.
 fn run(args: &[&str]) -> Result<usize> {
     match args {
-        ["rolling", old, new] => upgrade::rolling::run(Path::new(old), Path::new(new)).map(|()| 1),
+        ["rolling", old, new] => upgrade::rolling::run(Path::new(old), Path::new(new)),
         ["fixtures", binary, root, release @ ..] if release.len() <= 1 => {
             let suffix = String::from_iter(release.iter().flat_map(|name| ["-", name]));
             let folder_of = |version| Path::new(root).join(format!("v{version}{suffix}"));
@@ -35,7 +35,11 @@ fn run(args: &[&str]) -> Result<usize> {
             if version < bucket::VERSION_MIN {
                 return Ok(Kind::ALL.len());
             }
-            bucket::write(binary, &folder_of(version)).map(|()| Kind::ALL.len() + 1)
+            bucket::write(binary, &folder_of(version))?;
+            if version < fixture::DRIVES_VERSION_MIN {
+                return Ok(Kind::ALL.len() + 1);
+            }
+            fixture::write(binary, Kind::DRIVES_KILLED, folder_of).map(|_| Kind::ALL.len() + 2)
         }
         _ => bail!("usage: upgrade rolling OLD NEW | upgrade fixtures BINARY FOLDER [RELEASE]"),
     }

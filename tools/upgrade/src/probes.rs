@@ -10,7 +10,7 @@ use record::{Codec, ProducerFields};
 use crate::content::{self, EVENTS, FREQUENT_CHECKPOINTS, RECORDS_PER_BATCH};
 use crate::deployment::Deployment;
 use crate::requests::{Requests, retry};
-use crate::snapshot;
+use crate::{lost_range, snapshot};
 
 /// Checks an upgraded deployment against the snapshot from before, then writes to it in the latest
 /// format and checks that old and new data survive a `kill -9`.
@@ -34,7 +34,9 @@ pub fn check_upgraded(deployment: &mut Deployment, expected: &str) -> Result<()>
 /// Every replica stores the same bytes. Compacted topics are exempt: each replica cleans its own.
 fn replicas_are_equal(requests: &Requests) -> Result<()> {
     let mut client = requests.client()?;
-    for topic in client.topics()?.iter().filter(|topic| !topic.internal) {
+    for topic in
+        client.topics()?.iter().filter(|topic| !topic.internal && topic.name != lost_range::TOPIC)
+    {
         let described = client.describe_topic(&topic.name)?;
         if described.configs.iter().any(|config| config.value == "compact") {
             continue;

@@ -11,10 +11,13 @@ use protocol::messages::describe_producers_request::TopicRequest;
 use protocol::messages::*;
 
 use crate::content::EVENTS;
+use crate::lost_range;
 use crate::requests::{BROKER, Partition, Requests, check, retry, text};
 
 /// The last version of OffsetFetch with a single group.
 const SINGLE_GROUP_MAX: i16 = 7;
+/// Only the load has longer values, and it verifies them itself.
+const SHOWN_BYTES_MAX: usize = 10_000;
 const DIFFERENCES_SHOWN_MAX: usize = 20;
 
 pub fn take(requests: &Requests) -> Result<String> {
@@ -42,7 +45,9 @@ fn differences(expected: &str, actual: &str) -> String {
 fn read(requests: &Requests) -> Result<String> {
     let mut client = requests.client()?;
     let mut lines = cluster_lines(requests)?;
-    for topic in client.topics()?.iter().filter(|topic| !topic.internal) {
+    for topic in
+        client.topics()?.iter().filter(|topic| !topic.internal && topic.name != lost_range::TOPIC)
+    {
         let described = client.describe_topic(&topic.name)?;
         lines.extend(topic_lines(&mut client, &described)?);
         for partition in described.partitions.iter().filter(|_| topic.name == EVENTS) {
@@ -112,6 +117,7 @@ pub fn records(client: &mut Client, (topic, index): Partition<'_>) -> Result<Vec
 
 fn record_line(record: &ReadRecord) -> String {
     let show = |bytes: &Option<Vec<u8>>| match bytes {
+        Some(bytes) if bytes.len() > SHOWN_BYTES_MAX => format!("{} bytes", bytes.len()),
         Some(bytes) => format!("\"{}\"", bytes.escape_ascii()),
         None => "null".to_owned(),
     };
