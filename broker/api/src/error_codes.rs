@@ -165,6 +165,7 @@ impl KafkaCode for SequenceError {
             SequenceError::StaleEpoch { .. } => ErrorCode::InvalidProducerEpoch,
             SequenceError::OutOfOrder { .. } => ErrorCode::OutOfOrderSequenceNumber,
             SequenceError::StaleCoordinator { .. } => ErrorCode::TransactionCoordinatorFenced,
+            SequenceError::OriginalLost => ErrorCode::KafkaStorageError,
             SequenceError::TransactionOpen => ErrorCode::InvalidTxnState,
             SequenceError::NotVerified => VerifyError::Unavailable.code(),
         }

@@ -109,7 +109,7 @@ fn messages_and_calls_keep_their_numbers() {
          24=SurveyReplicas 25=SalvageReplicas 26=SettleTransactions 27=SurveyStore \
          30=TransferLeadership 31=Quorum 32=ChangeVoters \
          33=SurveyMetadata 34=SalvageMetadata 35=GiveUp 36=RebuildQuorum 45=DiskReport 46=DiskLag \
-         50=OfflineReplicas 51=CheckpointedEnds \
+         50=OfflineReplicas 51=CheckpointedEnds 53=LostRanges \
          90=FormatSupport 100=VerifyPartitions 101=WriteMarkers 102=WriteMarkersFrom \
          103=ListOpenTransactions 104=TraceMarkers 105=SurveyCoordinators 106=ReadHistories \
          107=AppendMarkers 108=RetireTransactionalIds \
@@ -118,7 +118,7 @@ fn messages_and_calls_keep_their_numbers() {
          160=ForwardRequest \
          161=NodeStats 170=PartitionEnds 171=SharePositions 190=FindSchemaIds \
          191=FindSchemaGuids 210=RemoteSegments 211=BegunEnd 212=WriteMarkersAt \
-         213=ManifestGroups 214=ManifestPartitions \
+         213=ManifestGroups 214=ManifestPartitions 215=ReleaseLocal \
          220=LinkProgress 221=LinkCommit \
          222=LinkDrain 223=LinkNotices 224=LinkListing 225=LinkOffsets 226=LinkOffsetRemoval \
          240=MeasureLoad 241=DescribeBalancer 270=LeaderChanges \

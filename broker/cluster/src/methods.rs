@@ -90,6 +90,8 @@ methods! {
     OfflineReplicas = 50,
     /// Where the checkpointed segments of partitions end.
     CheckpointedEnds = 51,
+    /// The lost ranges of a replica, before a copy skips their offsets.
+    LostRanges = 53,
     /// The format versions that a node supports.
     FormatSupport = 90,
     /// Checks that partitions belong to a transaction.
@@ -148,6 +150,8 @@ methods! {
     ManifestGroups = 213,
     /// The offsets of partitions and of their uploads, for a backup's manifest.
     ManifestPartitions = 214,
+    /// Asks a leader to release uploaded segments, for a replica that lacks space.
+    ReleaseLocal = 215,
     /// The progress of mirrors.
     LinkProgress = 220,
     /// Commits the group offsets that a link copies.

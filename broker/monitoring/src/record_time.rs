@@ -107,7 +107,8 @@ impl<'a> Lookup<'a> {
 
     async fn batch_at(&self, partition: &Rc<Partition>, offset: i64, end: i64) -> Option<Bytes> {
         let mut cached = Vec::new();
-        if partition.state().tail().read(offset, end, 0, true, &mut cached).is_some() {
+        partition.state().read(offset, end, 0, true, &mut cached);
+        if !cached.is_empty() {
             return cached.pop();
         }
         let (left, reads) = (self.deadline - Instant::now(), self.times.reads.clone());

@@ -22,7 +22,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use config::TopicConfig;
-use local_store::log::{AbortedTransaction, LeaderEpochs};
+use local_store::log::{AbortedTransaction, LeaderEpochs, LostRange, LostRanges};
 use metadata::{PartitionId, RaftGroupId};
 use record::{BatchHeader, EndTxnMarker};
 use runtime::Mutant;
@@ -79,6 +79,7 @@ pub struct PartitionState {
     epochs: LeaderEpochs,
     handovers: u64,
     purge: Purge,
+    lost_ranges: LostRanges,
     cold_log: Option<Box<dyn ColdLog>>,
     /// The leader epoch in the metadata image, even if another node leads.
     known_epoch: i32,
@@ -100,16 +101,7 @@ impl PartitionState {
         config: Arc<TopicConfig>,
         stored: StoredLog,
     ) -> PartitionState {
-        let StoredLog {
-            leader_epoch,
-            log_start_offset,
-            end,
-            epochs,
-            producers,
-            cold_log,
-            handovers,
-            purge,
-        } = stored;
+        let StoredLog { leader_epoch, log_start_offset, end, epochs, producers, .. } = stored;
         assert!(
             log_start_offset <= end,
             "log start offset {log_start_offset} exceeds log end offset {end}"
@@ -124,9 +116,10 @@ impl PartitionState {
             tail: TailCache::default(),
             epochs,
             lifecycle: Lifecycle::Follower,
-            handovers,
-            purge,
-            cold_log,
+            handovers: stored.handovers,
+            purge: stored.purge,
+            lost_ranges: stored.lost_ranges,
+            cold_log: stored.cold_log,
             known_epoch: 0,
             lost: (0, 0),
             log_start_offset,
@@ -148,6 +141,7 @@ impl PartitionState {
             cold_log: self.cold_log().map(ColdLog::duplicate),
             handovers: self.handovers,
             purge: Purge::default(),
+            lost_ranges: LostRanges::default(),
         };
         PartitionState {
             // Images update a partition only when they change it.
@@ -172,6 +166,10 @@ impl PartitionState {
             && let SequenceCheck::Duplicate(original) =
                 admission::check(&self.producers, batch, source, self.leader_epoch)?
         {
+            let is_lost = self.lost_ranges.at(original.last_offset).is_some();
+            if is_lost && !Mutant::LostDuplicateAcknowledged.is_on() {
+                return Err(SequenceError::OriginalLost);
+            }
             return Ok(AppendOutcome::Duplicate(original));
         }
         let batch = BatchHeader { base_offset: self.log_end_offset, ..*batch };
@@ -430,6 +428,18 @@ impl PartitionState {
     /// Forgets producers or their fences; returns how many.
     pub fn evict_producers(&mut self, eviction: Eviction) -> usize {
         self.producers.apply_eviction(eviction)
+    }
+
+    /// Adds a lost range, before its blank batches are committed or its offsets are skipped.
+    pub fn add_lost(&mut self, range: LostRange) {
+        self.lost_ranges.add(range);
+    }
+
+    /// Ends the loss of flushed offsets, and evicts their blank batches. Returns the bytes freed.
+    pub fn remove_lost(&mut self, offsets: std::ops::Range<i64>) -> usize {
+        let end = offsets.end.min(self.flushed_end);
+        self.lost_ranges.remove(offsets.start..end);
+        self.tail.trim(end)
     }
 
     /// Adopts the purge state after one of its events.

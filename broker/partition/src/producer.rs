@@ -93,6 +93,9 @@ pub enum SequenceError {
     /// The batch is not transactional, but its producer has an open transaction.
     #[error("expected a transactional batch: the producer has an open transaction")]
     TransactionOpen,
+    /// The batch repeats one whose records are lost, so it must not be acknowledged.
+    #[error("the batch was appended before, but its records are lost")]
+    OriginalLost,
 }
 
 /// A transaction with records on the partition and no marker yet.

@@ -1,6 +1,6 @@
 //! What a checkpoint holds of a partition, from which its state is restored.
 
-use local_store::log::LeaderEpochs;
+use local_store::log::{LeaderEpochs, LostRanges};
 
 use crate::cold_log::ColdLog;
 use crate::producer_state::ProducerStates;
@@ -25,4 +25,6 @@ pub struct StoredLog {
     pub handovers: u64,
     /// How far tombstones may be missing.
     pub purge: Purge,
+    /// The committed batches whose records the replica lacks.
+    pub lost_ranges: LostRanges,
 }

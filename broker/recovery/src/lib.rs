@@ -9,6 +9,7 @@
 //! | `catch_up` | a replica that needs entries which the leader's Raft log no longer holds |
 //! | `reassignment` | fills the replicas that reassignments add, and responds to their driver |
 //! | `repair` | rewrites corrupt or missing segments |
+//! | `lost_ranges` | has lost records repaired, and notices when they are back |
 //! | `offline` | isolates a replica whose files fail, and rebuilds it |
 //! | `drives` | failed drives, refills, and relocations between drives |
 //! | `peer_reads` | serves consumers from another replica meanwhile |
@@ -19,6 +20,7 @@ mod catch_up;
 mod copy;
 mod drives;
 mod job;
+mod lost_ranges;
 mod offline;
 mod parts;
 mod peer_reads;

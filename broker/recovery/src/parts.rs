@@ -12,6 +12,7 @@ use crate::catch_up::{CatchUp, PagedCalls, SnapshotOffers, StateSource};
 use crate::copy::{Copier, CopySource, CopyThrottle, PartitionCopier, RemoteLogSource};
 use crate::drives::{DriveContents, DriveFailures, Leftovers, Refill, Relocator};
 use crate::job::spawn_recovery;
+use crate::lost_ranges::LostRangeMonitor;
 use crate::offline::{OfflineAnnouncer, OfflineMonitor, OfflineReplicas, Rebuilder, UnusedSpills};
 use crate::peer_reads::PeerReads;
 use crate::quorum::{QuorumRebuilder, QuorumSurveyor, RequestFiles};
@@ -60,8 +61,9 @@ impl Recovery {
             driven: vec![
                 QuorumRebuilder::new(cluster, &quorum),
                 CopySource::new(cluster, &throttle, &repairer),
+                LostRangeMonitor::new(replicas, &repairer),
                 StateSource::new(cluster),
-                CatchUp::new(cluster, &offers, &partition_copier, &paged, &offline),
+                CatchUp::new(cluster, &offers, &partition_copier, &paged),
                 SealResponder::new(
                     cluster,
                     &adding,

@@ -1,4 +1,4 @@
-//! Rewrites corrupt or missing segments from other replicas.
+//! Rewrites corrupt or missing segments from other replicas, and lost ranges also from strays.
 //!
 //! Lives on: the shard that owns the partition, on leaders and followers alike, in one background
 //! task that runs while repairs are pending. Meanwhile consumers are served from another replica
@@ -17,8 +17,8 @@ use context::ShardContext;
 use local_store::log::{ReadRequest, RepairChunk};
 use metadata::PartitionId;
 use replica::{
-    Checkpointer, DiskState, Obsolete, OnlineLog, Partition, Partitions, ReplicaObserver,
-    SegmentErrors,
+    Checkpointer, DiskState, Membership, Obsolete, OnlineLog, Partition, PartitionReader,
+    Partitions, ReplicaObserver, SegmentErrors,
 };
 use runtime::Mutant;
 use runtime::sync::Notify;
@@ -56,6 +56,8 @@ pub(crate) struct Repairer {
     copier: Rc<Copier>,
     shard: ShardContext,
     partitions: Partitions,
+    membership: Membership,
+    reader: Rc<PartitionReader>,
     disk: Rc<DiskState>,
     segment_errors: Rc<SegmentErrors>,
     checkpointer: Rc<Checkpointer>,
@@ -72,6 +74,8 @@ impl Repairer {
             copier: copier.clone(),
             shard: replicas.shard.clone(),
             partitions: replicas.partitions.clone(),
+            membership: replicas.membership.clone(),
+            reader: replicas.reader.clone(),
             disk: replicas.disk.clone(),
             segment_errors: replicas.segment_errors.clone(),
             checkpointer: replicas.checkpointer.clone(),
@@ -81,13 +85,10 @@ impl Repairer {
         part
     }
 
-    /// Schedules the repair of the segment with this base offset, if the partition has other
-    /// replicas.
+    /// Schedules the repair of the segment with this base offset, if it may have a source.
     pub(crate) fn schedule_repair(self: &Rc<Self>, id: PartitionId, base_offset: i64) {
         let mut corrupt = self.corrupt.borrow_mut();
-        if corrupt.len() >= REPAIRS_MAX
-            || self.peers.other_replicas(id).is_empty()
-            || Mutant::DamageStays.is_on()
+        if corrupt.len() >= REPAIRS_MAX || !self.may_have_source(id) || Mutant::DamageStays.is_on()
         {
             return;
         }
@@ -100,13 +101,28 @@ impl Repairer {
         self.shard.metrics.segments_to_repair.set(corrupt.len() as u64);
     }
 
+    /// Whether the partition has other replicas, or is the only one and has a lost range.
+    fn may_have_source(&self, id: PartitionId) -> bool {
+        let has_range = |it: Rc<Partition>| !it.state().lost_ranges().is_empty();
+        !self.peers.other_replicas(id).is_empty()
+            || (!self.membership.has_other_replicas(id)
+                && self.partitions.get(id).is_some_and(has_range))
+    }
+
     /// Whether further corrupt segments would not be queued.
     pub(crate) fn is_full(&self) -> bool {
         self.corrupt.borrow().len() >= REPAIRS_MAX
     }
 
-    /// The base offset of the partition's first segment that is known to be corrupt or missing.
+    /// The base offset of the partition's first lost range, or of its first segment that is known to
+    /// be corrupt or missing.
     pub(crate) fn first_hole(&self, partition: &Partition) -> Option<i64> {
+        let lost = partition.state().lost_ranges().iter().next().map(|it| it.base_offset);
+        lost.into_iter().chain(self.first_corrupt_segment(partition)).min()
+    }
+
+    /// Like [`Repairer::first_hole`], without the lost ranges, whose monitor finds their segments.
+    pub(crate) fn first_corrupt_segment(&self, partition: &Partition) -> Option<i64> {
         let segments = (partition.id, i64::MIN)..=(partition.id, i64::MAX);
         let queued = self.corrupt.borrow().range(segments).next().map(|(_, base)| *base);
         queued.into_iter().chain(partition.corrupt_segment()).min()
@@ -115,6 +131,13 @@ impl Repairer {
     /// Whether the partition's repair is stuck on batches that no available replica has.
     pub(crate) fn is_stuck(&self, id: PartitionId) -> bool {
         self.stuck.borrow().contains(&id)
+    }
+
+    /// Whether the segment that holds `offset` has failed a repair, and awaits the next one.
+    pub(crate) fn is_stuck_at(&self, log: &OnlineLog, offset: i64) -> bool {
+        let (id, queued) = (log.partition().id, self.corrupt.borrow());
+        let holds = |it: &Range<i64>| it.contains(&offset) && queued.contains(&(id, it.start));
+        self.is_stuck(id) && log.corrupt_offsets().iter().any(holds)
     }
 
     /// Forgets that a repair is stuck, and ends its backoff.
@@ -182,7 +205,7 @@ impl Repairer {
     }
 
     /// Repairs one segment, trying a different replica first in each round. Does nothing if the
-    /// segment, the partition or its other replicas are gone. Returns the base offsets that no
+    /// segment, the partition or its sources are gone. Returns the base offsets that no
     /// longer need repair.
     async fn repair(
         &self,
@@ -193,7 +216,7 @@ impl Repairer {
     ) -> Result<Range<i64>, CopyError> {
         let nothing_to_do = Ok(base_offset..base_offset + 1);
         let source = self.peers.other_replicas(id).into_iter().cycle().nth(round);
-        let (Some(partition), Some(source)) = (self.partitions.get(id), source) else {
+        let Some(partition) = self.partitions.get(id).filter(|_| self.may_have_source(id)) else {
             return nothing_to_do;
         };
         let Ok(log) = OnlineLog::of(&partition) else { return nothing_to_do };
@@ -207,11 +230,12 @@ impl Repairer {
             partition.delete_records_at_checkpoint(Obsolete::DeletedByPeer(start));
         }
         let start = partition.log_summary().start_offset.max(start_elsewhere.unwrap_or(0));
-        let mut pipeline = self.copier.pipeline(source);
+        let new_pipeline = || source.map(|source| self.copier.pipeline(source));
+        let mut pipeline = new_pipeline();
         if let Some(offsets) = attempts.unavailable.clone().filter(|it| it.start >= start) {
             self.fetch_repair_chunk(&log, offsets, &mut pipeline).await?;
             // The repair begins at another offset.
-            pipeline = self.copier.pipeline(source);
+            pipeline = new_pipeline();
         }
         let Some(repair) = log.begin_repair(base_offset, &self.checkpointer).await? else {
             return nothing_to_do;
@@ -237,7 +261,7 @@ impl Repairer {
         &self,
         log: &OnlineLog,
         offsets: Range<i64>,
-        pipeline: &mut Pipeline,
+        pipeline: &mut Option<Pipeline>,
     ) -> Result<RepairChunk, CopyError> {
         let partition = log.partition();
         if self.disk.is_full() {
@@ -247,13 +271,16 @@ impl Repairer {
         let mut copied = CopyBuffer::at(offsets.start, epoch);
         let ask = ReadBatches::at_once(partition.id, offsets.start, offsets.end);
         let destination = Destination::repairing(partition);
-        let bytes =
-            match self.copier.fetch_chunk_for(&destination, pipeline, ask, &mut copied).await {
-                Err(error @ CopyError::Corrupt { .. }) => {
-                    read_local_chunk(log, &offsets, &mut copied).await.ok_or(error)?
-                }
-                bytes => bytes?,
-            };
+        let fetched = match pipeline {
+            Some(from) => self.copier.fetch_chunk_for(&destination, from, ask, &mut copied).await,
+            None => Err(CopyError::Corrupt { offset: offsets.start, is_confirmed: true }),
+        };
+        let bytes = match fetched {
+            Err(error @ CopyError::Corrupt { .. }) => {
+                self.read_local_chunk(log, &offsets, &mut copied).await.ok_or(error)?
+            }
+            bytes => bytes?,
+        };
         if bytes == 0 {
             // Never replace valid local batches with an empty response.
             return Err(CopyError::Invalid(format!("received no batch for offsets {offsets:?}")));
@@ -263,27 +290,32 @@ impl Repairer {
         let (batches, aborted) = self.copier.drain(partition, &mut copied).await;
         Ok(RepairChunk { batches, aborted })
     }
+
+    /// Takes from this node what is corrupt on the others: they may be corrupt in different places.
+    async fn read_local_chunk(
+        &self,
+        log: &OnlineLog,
+        offsets: &Range<i64>,
+        copied: &mut CopyBuffer,
+    ) -> Option<usize> {
+        let (partition, offset, offset_end) = (log.partition(), offsets.start, offsets.end);
+        let request =
+            ReadRequest { offset, bytes_max: CHUNK_BYTES, min_one_batch: true, offset_end };
+        // A local record could outlive a tombstone that the other replicas have dropped.
+        let may_be_stale = partition.log_summary().is_compacted
+            && self.membership.has_other_replicas(partition.id);
+        let read = match self.reader.read_strays(partition, request).await.ok()? {
+            Some(read) => read,
+            None if may_be_stale => return None,
+            None => log.read(request).await.ok()?,
+        };
+        copied.take(&read.bytes, offset_end).ok()?;
+        (copied.end > offset).then_some(read.bytes.len())
+    }
 }
 
 impl ReplicaObserver for Repairer {
     fn corruption_found(self: Rc<Self>, id: PartitionId, base_offset: i64) {
         self.schedule_repair(id, base_offset);
     }
-}
-
-/// Takes from this replica what is corrupt on the others: they may be corrupt in different places.
-/// Not for a compacted log, where a local record could outlive a tombstone that they have dropped.
-async fn read_local_chunk(
-    log: &OnlineLog,
-    offsets: &Range<i64>,
-    copied: &mut CopyBuffer,
-) -> Option<usize> {
-    if log.partition().log_summary().is_compacted {
-        return None;
-    }
-    let (offset, offset_end) = (offsets.start, offsets.end);
-    let request = ReadRequest { offset, bytes_max: CHUNK_BYTES, min_one_batch: true, offset_end };
-    let read = log.read(request).await.ok()?;
-    copied.take(&read.bytes, offset_end).ok()?;
-    (copied.end > offset).then_some(read.bytes.len())
 }

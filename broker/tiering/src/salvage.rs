@@ -50,7 +50,7 @@ impl Salvage {
             read => return read.map(Salvaged::Batches),
         }
         let log = OnlineLog::of(partition).or(Err(ReadError::Storage))?;
-        let own = log.resume_point(offset).await.or(Err(ReadError::Storage))?;
+        let own = log.resume_point_of(&self.reader, offset).await?;
         let others = self.read_fallback.resume_points(partition.id, offset).await?;
         let first = others.into_iter().fold(own, |a, b| if b.offset < a.offset { b } else { a });
         log.check().or(Err(ReadError::Storage))?;

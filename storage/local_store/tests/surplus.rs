@@ -108,6 +108,32 @@ fn an_extent_that_was_never_committed_is_truncated_unless_extents_are_ruled_out(
 }
 
 #[test]
+fn protected_batches_of_the_right_epoch_are_kept_whatever_is_corrupt_before_them() {
+    // The corrupt byte of the batch at offset 2: its base offset, length, magic and records.
+    for (byte, bits) in [(7, 1), (7, 2), (0, 0x7f), (10, 1), (8, 1), (16, 4), (100, 1)] {
+        runtime::block_on(async move {
+            let replica = Replica::new(LogConfig::default());
+            let state = replica.commit(1).await;
+            let path = replica.log.dir().join("00000000000000000000.log");
+            let mut segment = fs::read(&path).await.unwrap().to_vec();
+            for offset in 1..7 {
+                let mut batch = batch(offset, &[NOW], LARGE_BYTES, Codec::None).to_vec();
+                record::stamp(&mut batch, offset, 7);
+                batch[byte] ^= if offset == 2 { bits } else { 0 };
+                segment.extend(batch);
+            }
+            fs::write_atomic(&path, &segment).await.unwrap();
+            let declare: fn(&Log) = |log| {
+                log.surplus_may_begin_at(i64::MAX, &[]);
+                log.protect((1, 5, 7).into());
+                log.protect((5, 6, 8).into());
+            };
+            assert_eq!(replica.restart(state, declare).await, [1, 3, 4], "byte {byte}");
+        });
+    }
+}
+
+#[test]
 fn a_committed_first_batch_is_kept_although_it_has_no_index_entry() {
     runtime::block_on(async {
         let replica = Replica::new(LogConfig::default());

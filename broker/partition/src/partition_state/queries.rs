@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use config::TopicConfig;
-use local_store::log::LeaderEpochs;
+use local_store::log::{LeaderEpochs, LostRanges};
 use metadata::{PartitionId, RaftGroupId};
 use record::BatchHeader;
 use runtime::Mutant;
@@ -49,7 +49,8 @@ impl PartitionState {
         &self.transactions
     }
 
-    /// Committed batches that have not been evicted.
+    /// Committed batches that have not been evicted. Unlike [`PartitionState::read`], it returns
+    /// blank batches too.
     pub fn tail(&self) -> &TailCache {
         &self.tail
     }
@@ -67,6 +68,16 @@ impl PartitionState {
     /// How far tombstones and markers may have been removed.
     pub fn purge(&self) -> Purge {
         self.purge
+    }
+
+    /// The committed batches whose records this replica lacks.
+    pub fn lost_ranges(&self) -> &LostRanges {
+        &self.lost_ranges
+    }
+
+    /// Whether a blank batch may be only in the tail cache, where no checksum exposes it.
+    pub fn has_unflushed_loss(&self) -> bool {
+        self.lost_ranges.within(self.flushed_end..self.high_watermark).next().is_some()
     }
 
     /// Whether this replica serves as leader.
@@ -200,6 +211,12 @@ impl PartitionState {
         if offset >= limit {
             return ReadStart::AtEnd;
         }
+        let lost = self.lost_ranges.within(offset..limit).next();
+        let limit = match lost.filter(|_| !Mutant::BlankBatchServed.is_on()) {
+            Some(lost) if lost.base_offset == offset => return ReadStart::Segments,
+            Some(lost) => lost.base_offset,
+            None => limit,
+        };
         match self.tail.read(offset, limit, bytes_max, at_least_one, out) {
             Some(n) => ReadStart::Cache(n),
             None => ReadStart::Segments,

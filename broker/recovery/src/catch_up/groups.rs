@@ -22,7 +22,6 @@ use super::offers::SnapshotOffers;
 use super::paged::PagedCalls;
 use crate::copy::{CopyError, PartitionCopier, PartitionCopy};
 use crate::job::spawn_recovery;
-use crate::offline::OfflineReplicas;
 
 /// The most partitions that are copied at a time. One that lacks little costs mostly round trips.
 const CONCURRENT_MAX: usize = 16;
@@ -48,7 +47,6 @@ pub(crate) struct CatchUp {
     offers: Rc<SnapshotOffers>,
     copier: Rc<PartitionCopier>,
     paged: Rc<PagedCalls>,
-    offline: Rc<OfflineReplicas>,
     images: Images,
     partitions: Partitions,
     raft: Rc<Raft>,
@@ -64,14 +62,12 @@ impl CatchUp {
         offers: &Rc<SnapshotOffers>,
         copier: &Rc<PartitionCopier>,
         paged: &Rc<PagedCalls>,
-        offline: &Rc<OfflineReplicas>,
     ) -> Rc<CatchUp> {
         let replicas = &cluster.replicas;
         let part = Rc::new(CatchUp {
             offers: offers.clone(),
             copier: copier.clone(),
             paged: paged.clone(),
-            offline: offline.clone(),
             images: replicas.images.clone(),
             partitions: replicas.partitions.clone(),
             raft: replicas.raft.clone(),
@@ -212,7 +208,7 @@ impl CatchUp {
         }
         let mut copied = self.copier.copy_partition(peer, copy, false).await;
         if let Err(error) = &copied
-            && self.skip_unavailable(NodeId(peer.node), copy.id(), copy.end, error).await?
+            && self.skip_unavailable(peer, copy.id(), copy.end, error).await?
         {
             copied = self.copier.copy_partition(peer, copy, false).await;
         }
@@ -248,7 +244,7 @@ impl CatchUp {
     /// skipped batches can be read again. Returns whether `error` was such a case.
     async fn skip_unavailable(
         &self,
-        leader: NodeId,
+        leader: PeerId,
         id: PartitionId,
         end: i64,
         error: &CopyError,
@@ -259,10 +255,11 @@ impl CatchUp {
         );
         match self.partitions.get(id) {
             Some(partition)
-                if unavailable && self.images.current().offline.contains(leader, id) =>
+                if unavailable
+                    && self.images.current().offline.contains(NodeId(leader.node), id) =>
             {
                 let cause = "it lags, and the replicas that are ahead are offline";
-                self.offline.skip_offline(&partition, end, &cause).await?;
+                self.copier.skip_offline(leader, &partition, end, &cause).await?;
                 Ok(true)
             }
             _ => Ok(false),

@@ -3,6 +3,7 @@
 //! Lives on: the shard that receives the copy. Every copy fetches through this part, and differs
 //! only in where it writes.
 
+use std::ops::Range;
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -10,11 +11,13 @@ use bytes::Bytes;
 use cluster::messages::{CORRUPT, UNAVAILABLE};
 use cluster::{ClusterShard, PeerCall, Peers, ReadBatches};
 use context::Images;
-use local_store::log::{AbortedTransaction, BATCH_OFFSETS_MAX};
+use local_store::log::{AbortedTransaction, BATCH_OFFSETS_MAX, LostRange};
 use metadata::{FormatVersion, NodeId, PartitionId};
 use partition::SourceOffsets;
 use record::BatchHeader;
-use replica::{AbortLookup, AbortQuery, GAP_MAX, Partition, Partitions, ReadError, ReadFallback};
+use replica::{
+    AbortLookup, AbortQuery, GAP_MAX, Observers, Partition, Partitions, ReadError, ReadFallback,
+};
 use rpc::{CallError, CallFailure, PeerId};
 use runtime::Mutant;
 use upkeep::CleanedOffset;
@@ -23,7 +26,7 @@ use super::buffer::CopyBuffer;
 use super::destination::{Chunk, Destination};
 use super::error::CopyError;
 use super::pipeline::Pipeline;
-use super::source::{CopyBatches, FindResumePoint};
+use super::source::{CopyBatches, FindResumePoint, ListLostRanges};
 use super::window::Window;
 use crate::peer_reads::PeerReads;
 
@@ -45,6 +48,7 @@ pub(crate) struct Copier {
     images: Images,
     partitions: Partitions,
     aborts: Rc<AbortLookup>,
+    observers: Observers,
     peers: Rc<Peers>,
     window: Rc<Window>,
 }
@@ -57,6 +61,7 @@ impl Copier {
             images: replicas.images.clone(),
             partitions: replicas.partitions.clone(),
             aborts: replicas.aborts.clone(),
+            observers: replicas.observers.clone(),
             peers: cluster.peers.clone(),
             window: Window::new(&replicas.shard),
         })
@@ -198,11 +203,35 @@ impl Copier {
         let (resume, read_offset) =
             self.call(peer, FindResumePoint(ask.partition(), ask.offset)).await?;
         if resume > ask.offset {
-            return Ok(Fetched::CorruptUntil(resume.min(ask.end).min(copied.end + GAP_MAX)));
+            let until = resume.min(ask.end).min(copied.end + GAP_MAX);
+            self.adopt_lost_ranges(peer, ask.partition(), copied.end..until).await?;
+            return Ok(Fetched::CorruptUntil(until));
         }
         // Nothing is lost here: the batch is valid, and the index leads to it by `read_offset`.
         let ask = ReadBatches { offset: read_offset, ..ask };
         self.fetch_chunk(peer, ask, copied).await.map(Fetched::Bytes)
+    }
+
+    /// Takes the lost ranges that `peer` has within offsets which a copy is about to skip.
+    /// Otherwise this replica would acknowledge retries of their batches.
+    pub(crate) async fn adopt_lost_ranges(
+        &self,
+        peer: PeerId,
+        id: PartitionId,
+        skipped: Range<i64>,
+    ) -> Result<(), CopyError> {
+        let ranges = match self.call(peer, ListLostRanges(id)).await {
+            Err(CallError::Failed(failure)) if failure.code == CallFailure::UNKNOWN_METHOD => {
+                Vec::new()
+            }
+            _ if Mutant::CopyForgetsLostRanges.is_on() => Vec::new(),
+            response => response?,
+        };
+        let partition = self.partitions.get(id).ok_or(CopyError::NotNeeded)?;
+        for range in ranges.into_iter().filter_map(|it| LostRange::from(it).within(&skipped)) {
+            self.observers.add_lost_range(&partition, range);
+        }
+        Ok(())
     }
 
     /// Adds the next batches below `limit` to `copied`, from any replica that can read them. Passes

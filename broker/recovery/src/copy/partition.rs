@@ -153,7 +153,7 @@ impl PartitionCopier {
         match fetched {
             // The rebuild of an offline replica discards the stale segments.
             Err(stale @ CopyError::Stale { .. }) => {
-                self.offline.skip_offline(&partition, copy.end, &stale).await?;
+                self.skip_offline(peer, &partition, copy.end, &stale).await?;
             }
             fetched => fetched?,
         }
@@ -166,6 +166,19 @@ impl PartitionCopier {
         partition.delete_records(Obsolete::DeletedByPeer(copy.log_start));
         partition.wake(partition.state().announce());
         Ok(())
+    }
+
+    /// Takes the replica offline, and continues it at `end` without the batches in between.
+    pub(crate) async fn skip_offline(
+        &self,
+        peer: PeerId,
+        partition: &Rc<Partition>,
+        end: i64,
+        cause: &dyn std::fmt::Display,
+    ) -> Result<(), CopyError> {
+        let skipped = partition.state().high_watermark()..end;
+        self.copier.adopt_lost_ranges(peer, partition.id, skipped).await?;
+        Ok(self.offline.skip_offline(partition, end, cause).await?)
     }
 
     /// Fetches batches up to `copy.end` and writes them whenever enough have accumulated. The

@@ -7,10 +7,12 @@ use std::rc::Rc;
 use bytes::Bytes;
 use cluster::messages::{CORRUPT, THROTTLED, UNAVAILABLE, encode};
 use cluster::{CheckpointedEnds, ClusterShard, Method, PeerCall, RawBytes, ReadBatches};
-use local_store::log::AbortedTransaction;
+use local_store::log::{AbortedTransaction, StoredRange};
 use metadata::PartitionId;
 use partition::SourceOffsets;
-use replica::{AbortLookup, AbortQuery, OnlineLog, PartitionReader, Partitions, ReadError};
+use replica::{
+    AbortLookup, AbortQuery, OnlineLog, Partition, PartitionReader, Partitions, ReadError,
+};
 use rpc::CallFailure;
 use serde::{Deserialize, Serialize};
 
@@ -48,6 +50,15 @@ impl PeerCall for FindAborted {
     const METHOD: Method = Method::AbortedTransactions;
     /// The fields of each [`AbortedTransaction`], in the order of the index file.
     type Response = Vec<[i64; 4]>;
+}
+
+/// Asks for a replica's lost ranges.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct ListLostRanges(pub PartitionId);
+
+impl PeerCall for ListLostRanges {
+    const METHOD: Method = Method::LostRanges;
+    type Response = Vec<StoredRange>;
 }
 
 /// Serves the replicas that copy from this shard.
@@ -88,6 +99,9 @@ impl CopySource {
         });
         peers.register_fallible(&part, async |call, part, _| part.resume_point(call).await);
         peers.register_fallible(&part, async |call, part, _| part.aborted(call).await);
+        peers.register_fallible(&part, async |ListLostRanges(id), part, _| {
+            part.partition(id).map(|it| it.state().lost_ranges().stored(0..i64::MAX))
+        });
         peers.register(&part, async |CheckpointedEnds(ids), part| {
             let mut ends = Vec::with_capacity(ids.len());
             for id in ids {
@@ -135,13 +149,15 @@ impl CopySource {
         Ok(response)
     }
 
+    fn partition(&self, id: PartitionId) -> Result<Rc<Partition>, CallFailure> {
+        self.partitions.get(id).ok_or_else(|| CallFailure::new(UNAVAILABLE, "no such partition"))
+    }
+
     async fn resume_point(&self, call: FindResumePoint) -> Result<(i64, i64), CallFailure> {
         let FindResumePoint(id, offset) = call;
-        let partition = self.partitions.get(id);
-        let partition =
-            partition.ok_or_else(|| CallFailure::new(UNAVAILABLE, "no such partition"))?;
-        let point = async { OnlineLog::of(&partition)?.resume_point(offset).await }.await;
-        let point = point.map_err(|error| CallFailure::new(UNAVAILABLE, error.to_string()))?;
+        let log = OnlineLog::of(&self.partition(id)?);
+        let log = log.map_err(|error| CallFailure::new(UNAVAILABLE, error.to_string()))?;
+        let point = log.resume_point_of(&self.reader, offset).await.map_err(read_failure)?;
         Ok((point.offset, point.read_offset))
     }
 
@@ -201,6 +217,9 @@ mod tests {
         let query = FindAborted(PartitionId { topic: TopicId([7; 16]), index: 1 }, 2, 3, true);
         assert_eq!(encode(&query), [&[7; 16][..], &[2, 4, 6, 1]].concat());
         assert_eq!(encode(&FindResumePoint(query.0, 2)), encode(&(query.0.topic, 1i32, 2i64)));
+        assert_eq!(encode(&ListLostRanges(query.0)), [&[7; 16][..], &[2]].concat());
+        let ranges: <ListLostRanges as PeerCall>::Response = vec![(1, 300, 3)];
+        assert_eq!(encode(&ranges), [1, 2, 0xd8, 4, 6][..]);
         let entries: Vec<[i64; 4]> = vec![[1, 2, 3, 4]];
         assert_eq!(encode(&entries), [1, 2, 4, 6, 8][..]);
     }

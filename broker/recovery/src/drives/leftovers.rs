@@ -232,6 +232,10 @@ impl Leftovers {
 
 /// Whether the directory `old` ends after `own`, or has offsets that `own` has recorded as missing.
 async fn has_more_than(old: &Path, own: &Partition) -> Result<bool, LogError> {
+    if !own.state().lost_ranges().is_empty() {
+        // Its end proves nothing: a corrupt batch may hide the lost ones.
+        return Ok(true);
+    }
     let Some(old_end) = last_batch_in(old).await?.map(|it| it.next_offset()) else {
         return Ok(false);
     };

@@ -72,7 +72,15 @@ impl Refill {
         let is_moving = target.is_some_and(|target| target.is_online() && target.id != drive.id);
         // Records that are in the object store are not lost with the segments.
         let remote_end = partition.state().cold_end();
-        let lost = remote_end.unwrap_or(0).max(log_start).min(spill_start)..spill_start;
+        // The spill log has only the headers of a lost range.
+        let lost_end = match partition.state().lost_ranges().end_offset() {
+            _ if Mutant::RefillIgnoresLostRange.is_on() => spill_start,
+            end if end > spill.summary().end_offset && drive.is_retired() && !has_source => {
+                return Ok(Readiness::Waiting);
+            }
+            end => end.max(spill_start),
+        };
+        let lost = remote_end.unwrap_or(0).max(log_start).min(lost_end)..lost_end;
         let can_restart = has_source || lost.is_empty();
         if (drive.is_retired() && (can_restart || discards)) || (is_moving && can_restart) {
             if !can_restart {
@@ -80,12 +88,16 @@ impl Refill {
                     partition = partition.name(), offsets = ?lost,
                     "discarding the records that were on a lost drive"
                 );
+                log.give_up_spill(&spill, lost_end);
             }
+            let spill_start = spill.summary().start_offset;
             let start = match remote_end {
                 _ if Mutant::ReplacementNotRefilled.is_on() => spill_start,
                 _ if has_source => 0,
                 // The local log must continue the remote one, so the rebuild fills the gap.
-                Some(_) if !self.membership.has_other_replicas(partition.id) => lost.start,
+                Some(_) if !self.membership.has_other_replicas(partition.id) => {
+                    lost.start.min(spill_start)
+                }
                 _ => spill_start,
             };
             self.restart_elsewhere(log, start)?;

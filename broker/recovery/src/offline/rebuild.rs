@@ -15,10 +15,10 @@ use std::time::Duration;
 
 use cluster::{ClusterShard, Peers};
 use context::{Images, ShardContext};
-use local_store::log::{LogError, Probe};
+use local_store::log::{LogError, Probe, ReadRequest};
 use replica::{
     Backlog, Checkpointer, Discard, Flusher, Maintenance, Obsolete, OfflineLog, Partition,
-    Partitions, ReplicaObserver, Spill, Spills,
+    PartitionReader, Partitions, ReplicaObserver, Spill, Spills,
 };
 use runtime::sync::Notify;
 use runtime::task::yield_if_needed;
@@ -90,6 +90,7 @@ pub(crate) struct Rebuilder {
     maintenance: Maintenance,
     backlog: Rc<Backlog>,
     spills: Rc<Spills>,
+    reader: Rc<PartitionReader>,
     flusher: Rc<Flusher>,
     checkpointer: Rc<Checkpointer>,
     peers: Rc<Peers>,
@@ -112,6 +113,7 @@ impl Rebuilder {
             maintenance: replicas.maintenance.clone(),
             backlog: replicas.backlog.clone(),
             spills: replicas.spills.clone(),
+            reader: replicas.reader.clone(),
             flusher: replicas.flusher.clone(),
             checkpointer: replicas.checkpointer.clone(),
             peers: cluster.peers.clone(),
@@ -233,7 +235,9 @@ impl Rebuilder {
         let mut copied = CopyBuffer::at(end, epoch);
         let (spill_start, mut corrupt_until) = (spill_start_from(&spill, end).await, None);
         if end >= spill_start {
-            if let Err(error) = read_spill(&spill, &mut copied).await {
+            if let Some(lost_end) = blank_until(partition, &spill, end).await {
+                corrupt_until = self.take_from_strays(partition, &mut copied, lost_end).await?;
+            } else if let Err(error) = read_spill(&spill, &mut copied).await {
                 let spill_end = spill.summary().end_offset;
                 match self.copier.fetch_from_any(partition.id, &mut copied, spill_end).await {
                     Ok(Fetched::Bytes(_)) => {}
@@ -265,12 +269,31 @@ impl Rebuilder {
         if let Some(until) = corrupt_until {
             tracing::error!(
                 dir = %partition.dir().display(), offsets = ?(copied.end..until),
-                "rebuild skipped records that are corrupt on every available replica"
+                "rebuild skipped records that are lost, or corrupt on every available replica"
             );
             log.append_missing(copied.end..until).await?;
         }
         yield_if_needed().await;
         Ok(())
+    }
+
+    /// Adds the next batches of a lost range to `copied`, or returns how far they are missing. The
+    /// repair asks the other replicas later: they may be offline and waiting for the same records.
+    async fn take_from_strays(
+        &self,
+        partition: &Partition,
+        copied: &mut CopyBuffer,
+        offset_end: i64,
+    ) -> Result<Option<i64>, CopyError> {
+        let invalid = |error: &dyn std::fmt::Display| CopyError::Invalid(format!("stray: {error}"));
+        let offset = copied.end;
+        let request =
+            ReadRequest { offset, bytes_max: READ_BYTES, min_one_batch: true, offset_end };
+        if let Ok(Some(read)) = self.reader.read_strays(partition, request).await {
+            return copied.take(&read.bytes, offset_end).map(|()| None).map_err(|it| invalid(&it));
+        }
+        let until = self.reader.skippable_until(partition, offset..offset_end).await;
+        Ok(Some(until.ok().filter(|until| *until > offset).unwrap_or(offset_end)))
     }
 
     fn is_only_replica(&self, partition: &Partition) -> bool {
@@ -321,6 +344,13 @@ async fn spill_start_from(spill: &Spill, end: i64) -> i64 {
         start if start < end => end,
         start => spill.batch_start(start).await.unwrap_or(start),
     }
+}
+
+/// The end of the lost range at `offset`, if the spill log has a blank batch there.
+async fn blank_until(partition: &Partition, spill: &Spill, offset: i64) -> Option<i64> {
+    let lost = partition.state().lost_ranges().at(offset)?;
+    spill.read(offset, 1).await.err()?.corrupt_segment()?;
+    Some(lost.end_offset.min(spill.summary().end_offset))
 }
 
 async fn read_spill(spill: &Spill, copied: &mut CopyBuffer) -> Result<(), CopyError> {

@@ -166,10 +166,12 @@ impl SealResponder {
     fn awaits_repair(&self, id: PartitionId) -> bool {
         let Some(partition) = self.partitions.get(id) else { return false };
         let shrinks = is_shrinking(&self.images.current(), id);
-        let Some(base_offset) = self.repairer.first_hole(&partition).filter(|_| shrinks) else {
+        if !shrinks || self.repairer.first_hole(&partition).is_none() {
             return false;
-        };
-        self.repairer.schedule_repair(id, base_offset);
+        }
+        if let Some(base_offset) = self.repairer.first_corrupt_segment(&partition) {
+            self.repairer.schedule_repair(id, base_offset);
+        }
         !self.skip_delays.may_shrink(&partition, &self.repairer)
     }
 

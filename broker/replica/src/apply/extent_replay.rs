@@ -6,15 +6,18 @@
 //! (`leadership/tracker.rs`).
 //!
 //! A batch that is missing or corrupt keeps its offsets and its producer's sequence, and reads of
-//! it fail as in any corrupt segment. A file that cannot be read stops the start, as a WAL file
-//! does: the records may be intact, and continuing without them would make the loss permanent.
+//! it fail as in any corrupt segment. From format version 13 on, it is a lost range.
+//!
+//! A file that cannot be read may be intact. It stops the start, as a WAL file does, unless the node
+//! has several drives and can record a lost range. The log then protects the file's batches.
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
-use local_store::log::{LogError, read_extent};
-use metadata::{Image, PartitionId, RaftGroupId};
+use bytes::Bytes;
+use local_store::log::{LogError, LostRange, read_extent};
+use metadata::{FormatVersion, Image, PartitionId, RaftGroupId};
 use raft_group::{EntryKind, RecoveredGroup};
 use runtime::sync::{Notify, Semaphore};
 use runtime::task::{self, Class};
@@ -104,6 +107,15 @@ impl ExtentReplay {
         self.state.references.borrow().contains_key(&(id, group))
     }
 
+    /// The offset after the extents of a partition that is not open yet, or 0.
+    pub(crate) fn referenced_end(&self, id: PartitionId, group: RaftGroupId) -> i64 {
+        let references = self.state.references.borrow();
+        references
+            .get(&(id, group))
+            .and_then(|it| it.extents.last())
+            .map_or(0, ExtentRef::end_offset)
+    }
+
     /// Starts reading the extents of a partition that was just opened.
     pub(crate) fn partition_opened(self: &Rc<Self>, partition: &Rc<Partition>) {
         let replay = &self.state;
@@ -137,13 +149,19 @@ impl ExtentReplay {
         references: &[ExtentRef],
     ) -> Result<(), LogError> {
         let _read = self.state.reads.acquire(1).await;
-        if !partition.drive().is_online() {
-            return Err(LogError::Offline { dir: partition.log.dir().to_path_buf() });
-        }
+        let Applier { shard, images, observers, .. } = &*self.applier;
+        let has_ranges = images.current().format_version() >= FormatVersion::V13;
         let (mut corrupt, end) = (Vec::new(), partition.state.borrow().high_watermark());
         for reference in references {
-            let found =
-                read_extent(&partition.log.dir(), reference.start, reference.bytes()).await?;
+            let dir = partition.log.dir();
+            let read = match partition.drive().is_online() {
+                true => read_extent(&dir, reference.start, reference.bytes()).await,
+                false => Err(LogError::Offline { dir: dir.to_path_buf() }),
+            };
+            let found = match read {
+                Err(_) if has_ranges && shard.node.drives.is_several() => Bytes::new(),
+                read => read?,
+            };
             if !partition.is_owned.get() {
                 return Ok(());
             }
@@ -153,6 +171,10 @@ impl ExtentReplay {
                 }
                 if !is_intact {
                     corrupt.push(header);
+                    if has_ranges {
+                        partition.log.protect(LostRange::of(header));
+                        observers.records_lost(partition, LostRange::of(header));
+                    }
                 }
                 self.extent_queues.keep_referenced(partition, header.base_offset, batch);
             }
@@ -164,7 +186,7 @@ impl ExtentReplay {
             tracing::error!(
                 dir = %partition.log.dir().display(), batches = corrupt.len(),
                 offsets = ?(first.base_offset..last.next_offset()),
-                "acknowledged batches are missing or corrupt; reads of them fail with CORRUPT_MESSAGE"
+                "acknowledged batches are missing or corrupt; reads of them fail until they are restored"
             );
             self.state.has_corrupt_batches.set(true);
         }

@@ -190,8 +190,9 @@ impl Flusher {
             (batches, aborted)
         };
         let stored = async {
-            partition.log.append(&batches, &aborted).await?;
-            partition.log.sync().await
+            let log = partition.flush_log();
+            log.append(&batches, &aborted).await?;
+            log.sync().await
         };
         // Boxed to keep the future of every flush small.
         if let Err(error) = Box::pin(stored).await {
@@ -228,9 +229,10 @@ impl Flusher {
     }
 }
 
+/// A spill log can fail too, and the WAL cannot supply referenced batches to its successor.
 fn has_unflushed_extents(partition: &Partition) -> bool {
     partition.extents.committed_end() > partition.state.borrow().flushed_end()
-        && !partition.is_offline()
+        && !(Mutant::SpilledRunNotSynced.is_on() && partition.is_offline())
 }
 
 #[cfg(test)]

@@ -2,8 +2,10 @@
 //!
 //! The blob is postcard. Fields that later format versions add follow as [`Extensions`].
 
+use local_store::log::StoredRange;
 use metadata::{Extensions, FormatError};
 use partition::{ColdLog, DecodeColdLog, PartitionState, ProducerStates, StoredPurge};
+use runtime::Mutant;
 use serde::{Deserialize, Serialize};
 
 use crate::format::offline_checkpoint::OfflineCheckpoint;
@@ -12,6 +14,7 @@ use crate::format::replica_drives::{DRIVES_TAG, ReplicaDrives};
 const HANDOVERS_TAG: u16 = 6;
 const ADDED_BY_TAG: u16 = 7;
 const PURGE_TAG: u16 = 20;
+const LOST_RANGES_TAG: u16 = 25;
 
 /// The state of a partition as of the end of its segments.
 #[derive(Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -35,6 +38,9 @@ pub(crate) struct PartitionExtra {
     /// The field [`PURGE_TAG`], from format version 7 on.
     #[serde(skip)]
     pub purge: Option<StoredPurge>,
+    /// The field [`LOST_RANGES_TAG`], from format version 13 on; omitted while it is empty.
+    #[serde(skip)]
+    pub lost_ranges: Vec<StoredRange>,
 }
 
 impl PartitionExtra {
@@ -51,6 +57,7 @@ impl PartitionExtra {
             drives: None,
             sections: state.cold_log().map(ColdLog::encode).unwrap_or_default(),
             purge: state.purge().stored(),
+            lost_ranges: state.lost_ranges().stored(0..end),
         }
     }
 
@@ -68,6 +75,9 @@ impl PartitionExtra {
         if let Some(purge) = &self.purge {
             extensions = extensions.with(PURGE_TAG, purge);
         }
+        if !self.lost_ranges.is_empty() && !Mutant::LostRangeNotCheckpointed.is_on() {
+            extensions = extensions.with(LOST_RANGES_TAG, &self.lost_ranges);
+        }
         extensions.encode_after(self)
     }
 
@@ -77,6 +87,7 @@ impl PartitionExtra {
         extra.added_by = extensions.take(ADDED_BY_TAG)?;
         extra.drives = extensions.take(DRIVES_TAG)?;
         extra.purge = extensions.take(PURGE_TAG)?;
+        extra.lost_ranges = extensions.take(LOST_RANGES_TAG)?.unwrap_or_default();
         extra.sections = extensions;
         Ok(extra)
     }
@@ -154,6 +165,14 @@ mod tests {
             "StoredPurge { offset: 1, absent_since_ms: Some(2), copied: Some(CopiedPrefix { end: \
              3, compacted: 4 }) }"
         );
+        assert_eq!(extra.encode(), blob);
+    }
+
+    #[test]
+    fn the_lost_ranges_are_field_25() {
+        let blob = [GOLDEN, &[25, 8, 2, 2, 4, 0, 4, 0xd8, 4, 6]].concat();
+        let extra = PartitionExtra::decode(&blob).unwrap();
+        assert_eq!(extra.lost_ranges, [(1, 2, 0), (2, 300, 3)]);
         assert_eq!(extra.encode(), blob);
     }
 

@@ -6,7 +6,7 @@
 use std::cell::RefCell;
 use std::rc::{Rc, Weak};
 
-use local_store::log::LogError;
+use local_store::log::{LogError, LostRange};
 
 use crate::handles::maintenance::MaintenanceLock;
 use crate::partitions::partition::Partition;
@@ -42,6 +42,9 @@ pub trait ReplicaObserver {
     /// The segment with this base offset is corrupt.
     fn corruption_found(self: Rc<Self>, id: metadata::PartitionId, base_offset: i64) {}
 
+    /// A partition has a new lost range. It may not be among the shard's partitions yet.
+    fn lost_range_added(self: Rc<Self>, partition: &Rc<Partition>) {}
+
     /// A group cannot catch up from its leader's log.
     fn snapshot_offered(self: Rc<Self>, offer: &raft_group::SnapshotOffer) {}
 
@@ -64,6 +67,20 @@ impl Observers {
     pub fn add(&self, observer: &Rc<impl ReplicaObserver + 'static>) {
         let observer = Rc::downgrade(observer);
         self.0.borrow_mut().push(observer);
+    }
+
+    /// Records the range of blank batches that are about to be applied, unless the partition has
+    /// passed their offsets.
+    pub(crate) fn records_lost(&self, partition: &Rc<Partition>, range: LostRange) {
+        if range.end_offset > partition.state().high_watermark() {
+            self.add_lost_range(partition, range);
+        }
+    }
+
+    /// Adds a lost range to a partition, and publishes that.
+    pub fn add_lost_range(&self, partition: &Rc<Partition>, range: LostRange) {
+        partition.state.borrow_mut().add_lost(range);
+        self.notify(|it| it.lost_range_added(partition));
     }
 
     /// Publishes an event.

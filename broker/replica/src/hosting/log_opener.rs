@@ -158,6 +158,7 @@ impl LogOpener {
             cold_log: self.decode_cold_log(extra.sections),
             handovers: extra.handovers,
             purge: Purge::default(),
+            lost_ranges: extra.lost_ranges.into_iter().collect(),
         };
         let drives = &self.shard.node.drives;
         let drive = match &recovered {
@@ -211,7 +212,9 @@ impl LogOpener {
     /// offline replica, `checkpointed_end` is the end of its spill log.
     fn protect_surplus(&self, log: &Log, placement: &PartitionPlacement, checkpointed_end: i64) {
         let wal = &self.recovered.wal_ends;
-        let end = wal.of(placement.id).max(checkpointed_end);
+        // A log that opens offline forgets its extents when it is reopened.
+        let referenced_end = self.extent_replay.referenced_end(placement.id, placement.group);
+        let end = wal.of(placement.id).max(checkpointed_end).max(referenced_end);
         let replayed = wal.batches(placement.id, placement.group);
         if *placement.replicas == [self.shard.node.node_id()] {
             log.surplus_begins_at(end, &replayed);

@@ -341,10 +341,11 @@ async fn disposal_of(partition: &Partition, may_be_ahead: bool) -> RenameReason 
             tracing::debug!(%error, "failed to record the end of a removed replica");
         }
     }
+    let has_hole = log.first_known_hole().is_some() || !partition.state().lost_ranges().is_empty();
     if log.segments_with(Corruption::Everywhere).iter().any(|it| !is_marked(it.start)) {
         // Without the mark, the comparison would miss the batches that a corrupt header hides.
         RenameReason::Stray
-    } else if may_be_ahead || !has_no_mark || log.first_known_hole().is_some() {
+    } else if may_be_ahead || !has_no_mark || has_hole {
         RenameReason::UnconfirmedStray
     } else {
         RenameReason::Deletion(Proof::Unassigned)

@@ -8,6 +8,7 @@ use std::rc::Rc;
 use bytes::Bytes;
 use context::drives::DriveLease;
 use local_store::log::{AbortedTransaction, LogError, Probe, Retained, append_copied};
+use runtime::Mutant;
 use runtime::time::wall_clock_ms;
 
 use crate::handles::maintenance::MaintenanceLock;
@@ -69,13 +70,25 @@ impl OfflineLog {
     }
 
     /// Reopens the segments at their last sync, which a durable checkpoint must hold. Truncates the
-    /// files, or creates the directory.
+    /// files, or creates the directory. Batches of lost ranges first go to a stray.
     pub fn reopen(&self) -> Operation<'_, ()> {
         self.run(async move {
+            self.protect_lost_ranges(&self.spill()?);
             self.partition.log.reopen().await;
             self.spill()?;
             self.partition.log.append(&[], &[]).await.map(drop)
         })
+    }
+
+    fn protect_lost_ranges(&self, spill: &Spill) {
+        let (log, state) = (&self.partition.log, self.partition.state());
+        if log.is_offline() {
+            // An unreadable sector must not block the rebuild if a peer has sent its batches.
+            log.unprotect(spill.log.log_start_offset()..spill.log.checkpointed_end());
+            if !Mutant::ReopenTruncatesLostRange.is_on() {
+                state.lost_ranges().iter().for_each(|range| log.protect(range));
+            }
+        }
     }
 
     /// Closes the segments, which interrupts a rebuild.
@@ -191,7 +204,8 @@ impl OfflineLog {
         })
     }
 
-    /// Gives up the batches of an unreadable spill log before `end`, which another replica has.
+    /// Gives up the batches of an unreadable spill log before `end`, which another replica has or
+    /// an operator has discarded.
     pub fn give_up_spill(&self, spill: &Spill, end: i64) {
         let (id, spill_end) = (self.partition.id, spill.log.end_offset());
         assert!(

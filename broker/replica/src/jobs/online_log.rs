@@ -22,6 +22,11 @@ use crate::jobs::steps::{LogRelocation, LogRepair, LogScrub};
 use crate::partitions::partition::Partition;
 use crate::partitions::proof::Expired;
 use crate::read::cold_reader::ColdReader;
+use crate::read::part::ReadError;
+use crate::read::reader::PartitionReader;
+
+/// The size of the reads that verify a lost range.
+const VERIFY_BYTES: usize = 1 << 20;
 
 /// The result of an operation of a handle. It is boxed, so that callers do not compile it again.
 pub type Operation<'a, T> = LocalBoxFuture<'a, Result<T, LogError>>;
@@ -77,6 +82,46 @@ impl OnlineLog {
     /// Where the segments are readable again after corruption at `offset`.
     pub fn resume_point(&self, offset: i64) -> Operation<'_, ResumePoint> {
         self.run(async move { self.partition.log.resume_point(offset).await })
+    }
+
+    /// Like [`OnlineLog::resume_point`], for reads through `reader`, which include strays.
+    pub async fn resume_point_of(
+        &self,
+        reader: &PartitionReader,
+        offset: i64,
+    ) -> Result<ResumePoint, ReadError> {
+        let point = self.resume_point(offset).await.or(Err(ReadError::Storage))?;
+        let offset = reader.skippable_until(&self.partition, offset..point.offset).await?;
+        Ok(if offset < point.offset { ResumePoint { offset, read_offset: offset } } else { point })
+    }
+
+    /// Ends the loss of those checkpointed `offsets` that are deleted or read back. Fails at the
+    /// first batch that does not.
+    pub fn verify_lost(&self, offsets: Range<i64>) -> Operation<'_, ()> {
+        self.run(async move {
+            let Partition { log, state, tail, .. } = &*self.partition;
+            let offset_end = offsets.end.min(log.checkpointed_end());
+            let mut offset = offsets.start;
+            while offset < offset_end {
+                let request = ReadRequest {
+                    offset,
+                    bytes_max: VERIFY_BYTES,
+                    min_one_batch: true,
+                    offset_end,
+                };
+                offset = match log.log_start_offset() {
+                    start if start > offset => start,
+                    _ => match self.read(request).await? {
+                        // Compaction has left a gap up to the end.
+                        read if read.bytes.is_empty() => offset_end,
+                        read => read.next_offset,
+                    },
+                };
+                self.partition.follow_log_start();
+                tail.shrank(state.borrow_mut().remove_lost(offsets.start..offset.min(offset_end)));
+            }
+            Ok(())
+        })
     }
 
     /// The first record in the segments with at least this timestamp.

@@ -71,6 +71,9 @@ impl OffsetLookup {
                 if let Some(found) = special(&state, timestamp, limit(&state)) {
                     return Ok(found);
                 }
+                if state.has_unflushed_loss() {
+                    return Err(LookupError::Storage);
+                }
             }
             let found = match timestamp {
                 timestamp::MAX => offset_of_max_timestamp(&partition).await,

@@ -10,6 +10,7 @@ pub(crate) mod part;
 pub(crate) mod reader;
 pub(crate) mod segment_errors;
 pub(crate) mod stored_read;
+pub(crate) mod strays;
 pub(crate) mod subscriptions;
 #[cfg(test)]
 mod tests;

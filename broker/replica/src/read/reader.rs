@@ -14,10 +14,12 @@
 //! the limits; every other batch fits both its partition's limit and the rest of the request's.
 //! Once the response is full (`budget.rs`), no more files are read.
 
+use std::ops::Range;
 use std::rc::Rc;
 
 use bytes::Bytes;
 use context::{Images, ShardContext};
+use futures_util::future::LocalBoxFuture;
 use local_store::log::{BatchesInFile, LogError, ReadBatches, ReadRequest};
 use metadata::{LeaderEpoch, Offset, PartitionId};
 use partition::{PartitionState, ReadStart};
@@ -36,6 +38,7 @@ use crate::read::fallback::OtherSources;
 use crate::read::part::{Read, ReadError, ReadLimits, ReadPart, ReadResult};
 use crate::read::segment_errors::SegmentErrors;
 use crate::read::stored_read::StoredRead;
+use crate::read::strays::{first_in_strays, select};
 use crate::spill::access::rejects_as_offline;
 
 /// Reads committed batches.
@@ -283,8 +286,56 @@ impl PartitionReader {
         Ok(records)
     }
 
-    /// Reads from this replica's segments, or from its spill log while it is offline.
+    /// Reads from this replica's segments, or from its spill log while it is offline. The node's
+    /// strays make up for a lost range.
     pub async fn read_segments(
+        &self,
+        partition: &Rc<Partition>,
+        request: ReadRequest,
+    ) -> Result<ReadBatches, ReadError> {
+        let is_unflushed = {
+            let state = partition.state();
+            request.offset >= state.flushed_end()
+                && state.lost_ranges().at(request.offset).is_some()
+        };
+        if is_unflushed {
+            return Err(ReadError::Storage);
+        }
+        match self.read_files(partition, request).await {
+            Err(failed @ (ReadError::Corrupt | ReadError::Storage)) => {
+                self.read_strays(partition, request).await?.ok_or(failed)
+            }
+            read => read,
+        }
+    }
+
+    /// Reads a lost range from the node's strays; `None` if they lack the requested offset.
+    pub fn read_strays<'a>(
+        &'a self,
+        partition: &'a Partition,
+        request: ReadRequest,
+    ) -> LocalBoxFuture<'a, Result<Option<ReadBatches>, ReadError>> {
+        Box::pin(async move {
+            let Some(lost) = partition.state().lost_ranges().at(request.offset) else {
+                return Ok(None);
+            };
+            let found = first_in_strays(&self.shard.node, partition, lost.offsets()).await?;
+            Ok(select(&found, request))
+        })
+    }
+
+    /// How far these unreadable offsets may be skipped: up to the first one that a stray supplies.
+    pub async fn skippable_until(
+        &self,
+        partition: &Partition,
+        offsets: Range<i64>,
+    ) -> Result<i64, ReadError> {
+        let found = first_in_strays(&self.shard.node, partition, offsets.clone()).await?;
+        let first = found.first().filter(|_| !Mutant::SkipIgnoresStray.is_on());
+        Ok(first.map_or(offsets.end, |(first, _)| first.base_offset.max(offsets.start)))
+    }
+
+    async fn read_files(
         &self,
         partition: &Rc<Partition>,
         request: ReadRequest,
@@ -314,7 +365,8 @@ fn read_cached(partition: &Partition, request: &ReadRequest) -> Option<ReadBatch
     let ReadRequest { offset, bytes_max, min_one_batch, offset_end } = *request;
     let mut batches = Vec::new();
     let state = partition.state.borrow();
-    state.tail().read(offset, offset_end, bytes_max, min_one_batch, &mut batches)?;
+    let start = state.read(offset, offset_end, bytes_max, min_one_batch, &mut batches);
+    matches!(start, ReadStart::Cache(_)).then_some(())?;
     let next_offset = end_offset(&batches).unwrap_or(offset);
     Some(ReadBatches { bytes: batches.concat().into(), next_offset })
 }

@@ -1,16 +1,20 @@
-//! Tests of `read_committed` fetches that need another replica.
+//! Tests of reads that the replica's own files cannot serve.
 
 use std::rc::{Rc, Weak};
 
 use bytes::Bytes;
 use futures_util::future::LocalBoxFuture;
-use local_store::log::{AbortedTransaction, ReadBatches, ReadRequest, ResumePoint};
+use local_store::log::{
+    AbortedTransaction, LostRange, ReadBatches, ReadRequest, ResumePoint, keep_batches,
+};
 use metadata::{ConfigChange, ConfigResource, LeaderEpoch, MetadataRecord, Offset, PartitionId};
+use partition::SourceOffsets;
 use record::{BatchBuilder, BatchHeader, EndTxnMarker, ProducerFields};
 use runtime::time::Instant;
 
 use crate::fixture::{Bench, MIB, TOPIC, log_of, on_a_shard};
 use crate::read::fallback::ReadFallback;
+use crate::read::found_offset::LookupError;
 use crate::read::part::{AbortQuery, ReadError, ReadLimits, ReadPart};
 use crate::without_records;
 
@@ -100,6 +104,36 @@ fn add_other_replica(bench: &Bench) -> Rc<OtherReplica> {
     let other = Rc::new(OtherReplica);
     bench.shard.read_fallback.set(Rc::downgrade(&other) as Weak<dyn ReadFallback>);
     other
+}
+
+#[test]
+fn a_blank_batch_is_never_served_and_a_stray_replaces_it_unless_tombstones_are_purged() {
+    on_a_shard(|bench| async move {
+        let (shard, partition) = (&bench.shard, bench.shard.partitions.get(ID).unwrap());
+        let mut blank = data().to_vec();
+        blank[record::layout::BATCH_OVERHEAD..].fill(0);
+        shard
+            .observers
+            .records_lost(&partition, LostRange::of(&BatchHeader::parse(&blank).unwrap()));
+        shard.applier.apply_outside_raft(&partition, blank.into());
+        for expected in [ReadError::Storage, ReadError::Corrupt] {
+            assert_eq!(fetch(&bench, "delete", false).await, Err(expected));
+            for timestamp in [0, crate::timestamp::MAX] {
+                let found = shard.lookups.list_offset(ID, timestamp, LeaderEpoch(-1), false).await;
+                assert!(matches!(found, Err(LookupError::Storage)), "{timestamp}: {found:?}");
+            }
+            shard.flusher.flush().await.unwrap();
+        }
+        let strays = [("t-0", [9; 16], false), ("t-1", TOPIC.0, false), ("t-0", TOPIC.0, true)];
+        for (name, topic, is_own) in strays {
+            let dir = partition.dir().with_file_name(name);
+            keep_batches(&shard.log_store, &dir, topic, &[data()]).await.unwrap();
+            let expected = is_own.then_some(data().len()).ok_or(ReadError::Corrupt);
+            assert_eq!(fetch(&bench, "delete", false).await, expected);
+        }
+        partition.advance_purge(|purge| purge.inherit(SourceOffsets { compacted: 1, purged: 1 }));
+        assert_eq!(fetch(&bench, "delete", false).await, Err(ReadError::Corrupt));
+    });
 }
 
 #[test]

@@ -14,6 +14,6 @@ mod unconfirmed;
 
 pub(crate) use list::StrayCounter;
 pub use list::{Stray, delete_stray, list_strays};
+pub use local_store::log::UNCOMMITTED_PREFIX;
 pub use scan::{ReassignedDirs, StrayDirs, partition_of};
-pub use unconfirmed::UNCOMMITTED_PREFIX;
 pub(crate) use unconfirmed::UnconfirmedStrays;

@@ -27,14 +27,14 @@ use cluster::{CheckpointedEnds, Peers};
 use context::{Images, Router, ShardContext, Sharded};
 use local_store::log::{
     DirOwner, LogError, LogStore, PARTITION_METADATA, Proof, ReadRequest, RenameReason,
-    first_batch_in, last_batch_in, owner_of_dir,
+    UNCOMMITTED_PREFIX, first_batch_in, last_batch_in, owner_of_dir,
 };
 use metadata::{PartitionId, TopicId};
 use record::BatchHeader;
 use record::layout::BATCH_OVERHEAD;
 use replica::{
-    Membership, OnlineLog, OtherSources, PartitionReader, Partitions, ReadError, is_deleted,
-    partition_of_spill,
+    Membership, OnlineLog, OtherSources, PartitionReader, Partitions, ReadError, index_of_stray,
+    is_deleted,
 };
 use runtime::fs;
 use runtime::sync::Notify;
@@ -42,11 +42,7 @@ use runtime::task::yield_if_slice_used;
 use runtime::time::sleep;
 
 use super::marked::{MarkedOffsets, read_chunk, segments_in};
-use super::scan::partition_of;
 use crate::log_start_peers::{REPLICA_WAIT_MAX, log_start_of_peers};
-
-/// Begins the name of a stray whose batches were not known to be committed. No topic's name can.
-pub const UNCOMMITTED_PREFIX: &str = "uncommitted+";
 
 /// Short, so that new records at a stray's offsets are seen before they are compacted or deleted.
 const ROUND_INTERVAL: Duration = Duration::from_millis(500);
@@ -280,6 +276,13 @@ impl UnconfirmedStrays {
             return Finding::Unknown;
         };
         let partition = log.partition();
+        // Reads of a lost range may come from this very stray, even from beyond a corrupt batch.
+        let from_first = sample.first.base_offset..i64::MAX;
+        let may_be_needed =
+            || partition.state().lost_ranges().within(from_first.clone()).next().is_some();
+        if may_be_needed() {
+            return Finding::Unknown;
+        }
         // The local log of a tiered partition begins after what was uploaded.
         let log_start =
             partition.log_summary().start_offset.max(partition.state().log_start_offset());
@@ -290,7 +293,7 @@ impl UnconfirmedStrays {
             finding = finding.max(sample.compare(kept, found.as_ref(), may_compact));
         }
         let offsets = sample.first.base_offset.max(log_start)..sample.last.next_offset();
-        if finding == Finding::Redundant && may_lack(&log, offsets).await {
+        if finding == Finding::Redundant && (may_lack(&log, offsets).await || may_be_needed()) {
             return Finding::Unknown;
         }
         finding
@@ -320,10 +323,8 @@ async fn read_sample(dir: &Path) -> Result<Option<Sample>, LogError> {
     // No checksum covers the base offset, which a power loss may have zeroed.
     let last = if last.base_offset < first.base_offset { first } else { last };
     let name = dir.file_name().unwrap_or_default().to_string_lossy();
-    let source = name.rsplit_once('.').map_or("", |(source, _)| source);
-    let spilled = partition_of_spill(source).filter(|id| id.topic == topic).map(|id| id.index);
     // No partition has this index, so a stray that was renamed stays.
-    let index = spilled.or_else(|| partition_of(source).map(|(_, index)| index)).unwrap_or(-1);
+    let index = index_of_stray(&name).unwrap_or(-1);
     let is_replaceable = name.starts_with(UNCOMMITTED_PREFIX);
     Ok(Some(Sample { id: PartitionId { topic, index }, first, last, is_replaceable }))
 }

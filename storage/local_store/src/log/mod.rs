@@ -32,6 +32,8 @@ mod known_corruption;
 mod leader_epochs;
 mod listing;
 mod log_dir;
+mod lost_batches;
+mod lost_ranges;
 mod missing;
 mod offline;
 mod offset_index;
@@ -84,6 +86,8 @@ pub use file_names::{PARTITION_METADATA, STRAY_DIR_SUFFIX, UNCONFIRMED_DIR_SUFFI
 pub use kept_segments::keep_segments;
 pub use known_corruption::Corruption;
 pub use leader_epochs::{EpochStart, LeaderEpochs};
+pub use lost_batches::{FoundBatches, UNCOMMITTED_PREFIX, lost_batches_in};
+pub use lost_ranges::{LostRange, LostRanges, StoredRange};
 pub use missing::BATCH_OFFSETS_MAX;
 pub use open_transactions::OpenTransactions;
 pub use partition_log::Log;

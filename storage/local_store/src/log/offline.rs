@@ -48,7 +48,8 @@ impl Log {
         {
             let mut inner = self.inner.borrow_mut();
             let new = Inner::new(inner.config.clone(), inner.segments.reopened_at(inner.synced));
-            *inner = Inner { surplus: inner.surplus.take(), ..new };
+            let protected = std::mem::take(&mut inner.protected);
+            *inner = Inner { surplus: inner.surplus.take(), protected, ..new };
         }
         self.delete_before(start);
     }

@@ -25,6 +25,7 @@ use super::file_names::FileKind;
 use super::index_rebuild::IndexState;
 use super::known_corruption::KnownCorruption;
 use super::log_dir::LogDir;
+use super::lost_ranges::LostRanges;
 use super::partition_metadata::TopicId;
 use super::producers::Producers;
 use super::segments::Segments;
@@ -47,6 +48,8 @@ pub(super) struct Inner {
     pub synced: LogState,
     /// Present until the directory is reconciled.
     pub surplus: Option<Box<Surplus>>,
+    /// The batches to save before the directory is reconciled (`lost_batches.rs`).
+    pub protected: LostRanges,
     /// This process has listed the directory and resumed the deletions of an earlier process.
     pub is_tidied: bool,
 }
@@ -66,6 +69,7 @@ impl Inner {
             checkpointed: Checkpointed::of(&state),
             synced: state,
             surplus: None,
+            protected: LostRanges::default(),
             is_tidied: false,
         }
     }

@@ -2,8 +2,8 @@
 //!
 //! Writes after the last checkpoint may have left longer files, newer segments and unfinished
 //! renames. All such data is removed, because the WAL replays it, except the bytes that the WAL
-//! refers to (`extents.rs`) and records that it lacks (`surplus.rs`). Segments may also be missing
-//! at the front (`missing.rs`).
+//! refers to (`extents.rs`) and records that it lacks (`surplus.rs`, `lost_batches.rs`). Segments may
+//! also be missing at the front (`missing.rs`).
 
 use futures_util::future::LocalBoxFuture;
 use runtime::sync::Permit;
@@ -12,6 +12,7 @@ use super::corruption::{leads_to_end, pad_segment, pad_txn_index, read_small, re
 use super::error::LogError;
 use super::file_names::FileKind;
 use super::listing::Listing;
+use super::lost_batches::keep_protected;
 use super::missing::write_placeholder_before;
 use super::partition_log::Log;
 use super::retention::was_freed_in_place;
@@ -47,6 +48,7 @@ impl Log {
             dir.claim(self.bytes() == 0).await?;
             let mut listing = Listing::read(dir, base).await?;
             self.inner.borrow_mut().is_tidied = true;
+            keep_protected(self, &listing).await?;
             self.set_surplus_aside(&mut listing).await?;
             listing.remove_beyond(&state).await?;
             // Padding hides the truncation, so record it now in case a later step fails.

@@ -1,0 +1,101 @@
+//! Reads lost ranges from the node's strays, which may have their last copy.
+//!
+//! Lives on: the shard that owns the partition. Nothing is cached: an operator may add a stray at
+//! any time, and only reads of a lost range come here.
+
+use std::path::PathBuf;
+
+use context::{NodeContext, private_dir};
+use local_store::log::{
+    DirOwner, FoundBatches, LostRange, ReadBatches, ReadRequest, STRAY_DIR_SUFFIX, lost_batches_in,
+    owner_of_dir,
+};
+use metadata::PartitionId;
+use runtime::{Mutant, fs};
+
+use crate::partitions::partition::Partition;
+use crate::read::part::ReadError;
+use crate::spill::directory::partition_of_spill;
+
+/// The partition index in the directory name of a stray.
+pub fn index_of_stray(name: &str) -> Option<i32> {
+    let (source, _) = name.rsplit_once('.')?;
+    partition_of_spill(source)
+        .map(|id| id.index)
+        .or_else(|| source.rsplit_once('-')?.1.parse().ok())
+}
+
+/// The first batches of `range` that a stray on an online drive has.
+///
+/// # Errors
+/// [`ReadError::Storage`] if a stray that may have the first batch cannot be read.
+pub async fn find_in_strays(
+    node: &NodeContext,
+    id: PartitionId,
+    range: LostRange,
+) -> Result<FoundBatches, ReadError> {
+    let start = |found: &FoundBatches| found.first().map_or(i64::MAX, |it| it.0.base_offset);
+    let (mut first, mut failed) = (Vec::new(), None);
+    for dir in strays_named_like(node, id).await.or(Err(ReadError::Storage))? {
+        let found = match owner_of_dir(&dir).await {
+            Ok(DirOwner::Topic(topic)) if topic == id.topic.0 => lost_batches_in(&dir, range).await,
+            owner => owner.map(|_| Vec::new()),
+        };
+        match found {
+            Ok(found) if start(&found) <= range.base_offset => return Ok(found),
+            Ok(found) => first = std::cmp::min_by_key(first, found, start),
+            Err(error) => {
+                tracing::debug!(%error, "failed to search a stray directory for lost records");
+                failed = Some(ReadError::Storage);
+            }
+        }
+    }
+    failed.map_or(Ok(first), Err)
+}
+
+async fn strays_named_like(node: &NodeContext, id: PartitionId) -> std::io::Result<Vec<PathBuf>> {
+    let is_stray =
+        |name: &str| name.ends_with(STRAY_DIR_SUFFIX) && index_of_stray(name) == Some(id.index);
+    let mut strays = Vec::new();
+    for drive in node.drives.online() {
+        for parent in [drive.path.clone(), private_dir(&drive.path)] {
+            let dirs = fs::read_dir(&parent).await?.into_iter().filter(|it| it.is_dir);
+            strays.extend(dirs.filter(|it| is_stray(&it.name)).map(|it| parent.join(it.name)));
+        }
+    }
+    Ok(strays)
+}
+
+/// The first lost batches within `offsets` that the replica may take from a stray.
+pub(super) async fn first_in_strays(
+    node: &NodeContext,
+    partition: &Partition,
+    offsets: std::ops::Range<i64>,
+) -> Result<FoundBatches, ReadError> {
+    // Below the purge offset, a record could outlive its tombstone or its abort marker.
+    let start = offsets.start.max(partition.state().purge().offset());
+    let ranges: Vec<_> = partition.state().lost_ranges().within(start..offsets.end).collect();
+    for range in ranges.into_iter().filter(|_| !Mutant::StrayNotRead.is_on()) {
+        let found = find_in_strays(node, partition.id, range).await?;
+        if !found.is_empty() {
+            return Ok(found);
+        }
+    }
+    Ok(Vec::new())
+}
+
+/// The batches that a read returns; `None` unless the first one contains its offset.
+pub(super) fn select(found: &FoundBatches, request: ReadRequest) -> Option<ReadBatches> {
+    found.first().filter(|(first, _)| first.base_offset <= request.offset)?;
+    let (mut bytes, mut next_offset) = (Vec::new(), request.offset);
+    for (header, batch) in found {
+        let is_forced = bytes.is_empty() && request.min_one_batch;
+        let follows = header.base_offset <= next_offset && header.base_offset < request.offset_end;
+        if !follows || (bytes.len() + batch.len() > request.bytes_max && !is_forced) {
+            break;
+        }
+        bytes.extend_from_slice(batch);
+        next_offset = header.next_offset();
+    }
+    Some(ReadBatches { bytes: bytes.into(), next_offset })
+}
