@@ -326,6 +326,8 @@ pub const ALL: &[MutantSpec] = &[
         "a local copy goes although the store has lost it",
     )
     .with(&[Feature::Rollback]),
+    in_cluster(Mutant::LowSpaceSkipsReadingBack, "a full drive releases unconfirmed segments")
+        .with(&[Feature::Rollback]),
     in_cluster(Mutant::LostUploadsNotRepeated, "what the store has lost is not uploaded again")
         .with(&[Feature::Rollback]),
     in_cluster(Mutant::AbortsNotUploaded, "remote segments list no aborted transactions")

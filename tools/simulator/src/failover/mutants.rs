@@ -1,4 +1,4 @@
-//! The mutants that a test of these scenarios catches, because random runs rarely reach them.
+//! The mutants that a scripted test catches, because random runs rarely reach them.
 
 use crate::mutants::choose;
 use runtime::Mutant;
@@ -6,13 +6,18 @@ use runtime::Mutant;
 /// Each is passed to [`assert_caught`].
 pub const CAUGHT: &[Mutant] = &[
     Mutant::ExtentBeforeDriveCheckpoint,
+    Mutant::LargeBatchIndexedLate,
+    Mutant::NewSegmentNameNotSynced,
     Mutant::QueuedBatchSkipsReplicaAcks,
     Mutant::RelocationDropsExtents,
+    Mutant::RunningSyncShared,
     Mutant::RunsWhileVoterDown,
+    Mutant::SyncErrorNotShared,
+    Mutant::UnwrittenIndexClaimed,
 ];
 
 /// Checks that `scenario` fails under `mutant`, with a message that contains `failure`.
-pub(super) fn assert_caught(mutant: Mutant, failure: &str, scenario: fn()) {
+pub fn assert_caught(mutant: Mutant, failure: &str, scenario: fn()) {
     choose(Some(mutant));
     let result = std::panic::catch_unwind(scenario);
     choose(None);
