@@ -45,6 +45,17 @@ impl Polls {
 
 #[derive(Debug, Subcommand)]
 pub enum Command {
+    /// Write the configuration and certificates of a secured cluster, in one folder for each host
+    ///
+    /// The command also writes an administrator's profile, and settings for Java and librdkafka
+    /// clients. It contacts no host and overwrites nothing.
+    #[command(after_help = examples!(
+        "millrace cluster init host-a host-b host-c",
+        "millrace cluster init 10.0.1.5 10.0.2.5 10.0.3.5 --racks a,b,c",
+        "millrace cluster init --add host-d",
+        "millrace cluster init --renew",
+    ))]
+    Init(crate::init::Args),
     /// Show the cluster's id, format version, metadata quorum and size
     #[command(after_help = examples!("millrace cluster info"))]
     Info {
@@ -172,6 +183,7 @@ pub struct PlanOptions {
 
 pub fn run(command: Command) -> Result<()> {
     match command {
+        Command::Init(args) => crate::init::run(&args),
         Command::Info { connect } => crate::info::run(&connect),
         Command::Maintenance(command) => crate::maintenance::run(command),
         Command::Voter(command) => crate::voter::run(&command),

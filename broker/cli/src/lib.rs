@@ -34,6 +34,7 @@ mod health_of_older_node;
 mod health_report;
 mod import;
 mod info;
+mod init;
 mod input;
 mod interrupt;
 mod line;

@@ -77,10 +77,8 @@ impl Profiles {
     }
 
     pub fn write(&self, name: &str, properties: &Properties) -> Result<()> {
-        let line = |(key, value): (&String, &String)| {
-            format!("{}={}\n", escape(key, " =:#!"), escape(value, ""))
-        };
-        self.replace(&self.path(name)?, &properties.iter().map(line).collect::<String>())
+        let text = provisioning::properties_text(&Vec::from_iter(properties.clone()));
+        self.replace(&self.path(name)?, &text)
     }
 
     pub fn delete(&self, name: &str) -> Result<()> {
@@ -125,16 +123,6 @@ pub fn check_addresses(list: &str) -> Result<()> {
         "`{list}` is not HOST:PORT or unix:/path, separated by commas and without quotes"
     );
     Ok(())
-}
-
-/// Writes ASCII only, which Java's tools read the same way.
-fn escape(text: &str, special: &str) -> String {
-    let unit = |unit: u16| match u8::try_from(unit).map(char::from) {
-        Ok(c) if c == '\\' || special.contains(c) => format!("\\{c}"),
-        Ok(c @ ' '..='~') => c.to_string(),
-        _ => format!("\\u{unit:04x}"),
-    };
-    text.encode_utf16().map(unit).collect()
 }
 
 #[cfg(test)]

@@ -13,18 +13,15 @@ use std::time::SystemTime;
 
 use authentication::{Authority, random_text};
 use client::Security;
+pub(super) use provisioning::CLIENT_LISTENER as LISTENER;
+use provisioning::{Admin, Settings, Trust, node_security, properties_text, shell_word};
 
-use super::run_node::escape;
-
-/// The name and protocol of the client listener.
-pub(super) const LISTENER: &str = "SASL_SSL";
-const USER: &str = "admin";
-const MECHANISM: &str = "SCRAM-SHA-512";
+const NODE_NAME: &str = "millrace-node";
 const VALIDITY_SECONDS: i64 = 800 * 86_400;
 
 pub(super) struct DevSecurity {
     dir: PathBuf,
-    password: String,
+    admin: Admin,
 }
 
 impl DevSecurity {
@@ -38,7 +35,7 @@ impl DevSecurity {
             "Client settings, also in {dir}/client.properties:\n\n{}\n\
              millrace topic list -b localhost:{port} --command-config {}\n\
              kcat -F {} -b localhost:{port} -L\n",
-            security.java_properties(),
+            properties_text(&security.java_settings()),
             shell_word(&security.dir.join("client.properties")),
             shell_word(&security.dir.join("librdkafka.properties"))
         ));
@@ -53,7 +50,7 @@ impl DevSecurity {
             let now = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default().as_secs() as i64;
             let validity = now - 3600..now + VALIDITY_SECONDS;
             let authority = Authority::new("Millrace development authority", validity.clone());
-            let node = authority.issue("millrace-node", &["localhost", "127.0.0.1"], validity);
+            let node = authority.issue(NODE_NAME, &["localhost", "127.0.0.1"], validity);
             fs::write(dir.join("ca.pem"), authority.certificate())?;
             fs::write(dir.join("node.pem"), node.key + &node.certificate)?;
         }
@@ -61,75 +58,34 @@ impl DevSecurity {
             fs::write(dir.join("password"), random_text())?;
         }
         let password = fs::read_to_string(dir.join("password"))?.trim().to_owned();
-        let security = DevSecurity { dir, password };
-        fs::write(security.dir.join("client.properties"), security.java_properties())?;
-        let librdkafka =
-            security.librdkafka_settings().map(|(key, value)| format!("{key}={value}\n"));
-        fs::write(security.dir.join("librdkafka.properties"), librdkafka.concat())?;
+        let security = DevSecurity { dir, admin: Admin { password } };
+        fs::write(
+            security.dir.join("client.properties"),
+            properties_text(&security.java_settings()),
+        )?;
+        let librdkafka = security.admin.librdkafka_text(&security.authority_path());
+        fs::write(security.dir.join("librdkafka.properties"), librdkafka)?;
         Ok(security)
     }
 
-    fn java_properties(&self) -> String {
-        format!(
-            "security.protocol={LISTENER}\nsasl.mechanism={MECHANISM}\n\
-             sasl.jaas.config=org.apache.kafka.common.security.scram.ScramLoginModule required \
-             username=\"{USER}\" password=\"{}\";\n\
-             ssl.truststore.type=PEM\nssl.truststore.location={}\n",
-            self.password,
-            escape(&self.dir.join("ca.pem"))
-        )
+    fn authority_path(&self) -> String {
+        self.dir.join("ca.pem").display().to_string()
     }
 
-    fn librdkafka_settings(&self) -> [(String, String); 5] {
-        let authority = self.dir.join("ca.pem").display().to_string();
-        [
-            ("security.protocol", LISTENER),
-            ("sasl.mechanism", MECHANISM),
-            ("sasl.username", USER),
-            ("sasl.password", &self.password),
-            ("ssl.ca.location", &authority),
-        ]
-        .map(|(key, value)| (key.to_owned(), value.to_owned()))
+    fn java_settings(&self) -> Settings {
+        self.admin.java_settings(Trust::File(&self.authority_path()))
     }
 
     /// The user's connection settings.
     pub fn client(&self) -> Result<Security, String> {
-        Security::from_properties(&self.librdkafka_settings().into()).map_err(|e| e.to_string())
+        let properties = self.java_settings().into_iter().collect();
+        Security::from_properties(&properties).map_err(|e| e.to_string())
     }
 
     /// The lines that a node's configuration needs besides its listeners.
     pub fn node_properties(&self) -> String {
-        format!(
-            "ssl.keystore.type=PEM\nssl.keystore.location={}\n\
-             ssl.truststore.type=PEM\nssl.truststore.location={}\nssl.client.auth=required\n\
-             sasl.enabled.mechanisms=SCRAM-SHA-256,SCRAM-SHA-512\n\
-             millrace.bootstrap.scram.users={MECHANISM}=[name={USER},password={}]\n\
-             authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer\n\
-             super.users=User:{USER}\n",
-            escape(&self.dir.join("node.pem")),
-            escape(&self.dir.join("ca.pem")),
-            self.password
-        )
-    }
-}
-
-/// The path as one word of a shell command, quoted if necessary.
-fn shell_word(path: &Path) -> String {
-    let text = path.display().to_string();
-    match text.chars().all(|c| c.is_ascii_alphanumeric() || "/._-".contains(c)) {
-        true => text,
-        false => format!("'{}'", text.replace('\'', r"'\''")),
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_path_in_a_printed_command_is_one_shell_word() {
-        assert_eq!(shell_word(Path::new("/data/client.properties")), "/data/client.properties");
-        assert_eq!(shell_word(Path::new("/dev dir/$x")), "'/dev dir/$x'");
-        assert_eq!(shell_word(Path::new("/ada's")), r"'/ada'\''s'");
+        let mut settings = node_security(&self.dir.to_string_lossy(), NODE_NAME);
+        settings.push(self.admin.bootstrap_setting());
+        properties_text(&settings)
     }
 }

@@ -27,7 +27,7 @@ const LAYERS: &[Layer] = &[
         "encoding limiter protocol record remote_log sasl tls bounded_regex record_filter",
         &[],
     ),
-    layer("settings", "security config", &[]),
+    layer("settings", "security config provisioning", &[]),
     layer("system", "shared_memory runtime host_probe", &[]),
     layer("storage", "local_store remote_store remote_archive", &[]),
     layer("raft", "raft_group", &[]),
