@@ -13,11 +13,11 @@ use std::rc::Rc;
 use bytes::Bytes;
 use context::Images;
 use metadata::{METADATA_GROUP, NodeId, RaftGroupId, TopicId};
-use raft_group::Message;
-use replica::{Backlog, DiskReport, DiskState, Item, ItemKind, entry};
+use raft_group::{EntryKind, Message, kind_of};
+use replica::{Backlog, DiskReport, DiskState, Item, ItemKind, entry, stub_bytes};
 use runtime::Mutant;
 
-/// Entries up to this size are accepted unread. This covers all kinds that are not lists of items.
+/// Entries up to this size are accepted unread, except stubs, which count as their blank batches.
 const SMALL_BYTES_MAX: usize = 1 << 10;
 
 /// How many produced batches a follower accepts from one message.
@@ -45,7 +45,11 @@ impl Allowance {
         if payload.len() <= SMALL_BYTES_MAX || !entry::items(payload).flatten().any(is_produced) {
             return true;
         }
-        match self.bytes.checked_sub(payload.len() as u64) {
+        self.charge(index, payload.len())
+    }
+
+    fn charge(&mut self, index: u64, bytes: usize) -> bool {
+        match self.bytes.checked_sub(bytes as u64) {
             Some(left) if index >= self.from_index => {
                 self.bytes = left;
                 true
@@ -84,8 +88,10 @@ impl EntryAdmission {
         let image = self.images.current();
         let is_internal = |topic| image.topic_by_id(topic).is_some_and(|topic| topic.internal);
         let entries = message.entries.iter();
-        let admitted =
-            entries.take_while(|entry| allowance.admit(entry.index, &entry.data, is_internal));
+        let admitted = entries.take_while(|entry| match kind_of(entry) == Some(EntryKind::Stub) {
+            true => allowance.charge(entry.index, stub_bytes(&entry.data).unwrap_or(0)),
+            false => allowance.admit(entry.index, &entry.data, is_internal),
+        });
         message.entries.truncate(admitted.count());
     }
 

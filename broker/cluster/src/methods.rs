@@ -92,6 +92,8 @@ methods! {
     CheckpointedEnds = 51,
     /// The lost ranges of a replica, before a copy skips their offsets.
     LostRanges = 53,
+    /// What a voter has of a run that the caller has lost.
+    SurveyRun = 54,
     /// The format versions that a node supports.
     FormatSupport = 90,
     /// Checks that partitions belong to a transaction.

@@ -123,7 +123,14 @@ fn the_largest_intent_counts_and_a_silent_or_stale_node_is_named_and_is_no_candi
     let state = |voters_intended, may_be_stale| {
         let problems = vec![Finding::new("k", "m".to_owned(), Vec::new())];
         let warnings = problems.clone();
-        NodeState { problems, warnings, may_be_stale, is_controller: true, voters_intended }
+        NodeState {
+            problems,
+            warnings,
+            may_be_stale,
+            is_controller: true,
+            voters_intended,
+            ..NodeState::default()
+        }
     };
     let responses = [(NodeId(4), state(5, true)), (NodeId(5), state(3, false))].into();
     let report = assess(&cluster(&[&[1]]), THREE_VOTERS, Survey { responses, ..survey(&[3]) });
@@ -156,4 +163,19 @@ fn a_message_names_a_few_partitions_and_the_problem_lists_all() {
     let found = problems(&cluster(&[&[2][..]; 100]), survey(&[2]));
     assert!(found[1].message.ends_with("t-8, t-9, ..."), "{}", found[1].message);
     assert_eq!(found[1].affected.len(), 100);
+}
+
+#[test]
+fn a_group_that_waits_for_lost_records_explains_only_its_own_silence() {
+    let stale = |groups: &[u64]| NodeState {
+        may_be_stale: true,
+        groups_in_doubt: groups.iter().copied().map(RaftGroupId).collect(),
+        ..NodeState::default()
+    };
+    let problems = vec![Finding::new("waiting-groups", "m".to_owned(), vec!["7".to_owned()])];
+    let states = [NodeState { problems, ..stale(&[7]) }, stale(&[7]), stale(&[7, 8]), stale(&[])];
+    let responses = (1..).map(NodeId).zip(states).collect();
+    let report = assess(&cluster(&[&[1]]), THREE_VOTERS, Survey { responses, ..survey(&[]) });
+    assert_eq!(report.stale_nodes, [3, 4]);
+    assert_problems(&report.problems, &["node 1: m"], WAIT);
 }

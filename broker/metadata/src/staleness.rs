@@ -34,11 +34,13 @@ pub fn is_leader_in_doubt(image: &Image, group: RaftGroupId) -> bool {
         && 2 * others().count() > view.voters.len()
 }
 
+fn has_partitions_in_doubt(image: &Image, group: RaftGroupId) -> bool {
+    is_leader_in_doubt(image, group) && image.partitions().count(group) > 0
+}
+
 /// Whether the leader of any partition is in doubt. Visits no group while all is well.
 pub fn has_leaders_in_doubt(image: &Image) -> bool {
-    let matters = |group: &RaftGroupId| {
-        is_leader_in_doubt(image, *group) && image.partitions().count(*group) > 0
-    };
+    let matters = |group: &RaftGroupId| has_partitions_in_doubt(image, *group);
     match lacks_metadata_leader(image) {
         true => image.groups.keys().any(matters),
         false => image.silent_leaders.iter().any(matters),
@@ -48,6 +50,12 @@ pub fn has_leaders_in_doubt(image: &Image) -> bool {
 /// Whether other nodes may know better than this one.
 pub fn may_be_stale(image: &Image) -> bool {
     is_cut_off(image) || has_leaders_in_doubt(image)
+}
+
+/// The groups whose silence is the only reason why this node [`may_be_stale`].
+pub fn groups_in_doubt(image: &Image) -> Vec<RaftGroupId> {
+    let silent = image.silent_leaders.iter().copied();
+    silent.filter(|group| !is_cut_off(image) && has_partitions_in_doubt(image, *group)).collect()
 }
 
 /// The leader of a partition for an operator: one that this node no longer hears from does not

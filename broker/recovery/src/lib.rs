@@ -12,6 +12,7 @@
 //! | `lost_ranges` | has lost records repaired, and notices when they are back |
 //! | `offline` | isolates a replica whose files fail, and rebuilds it |
 //! | `drives` | failed drives, refills, and relocations between drives |
+//! | `lost_runs` | finds or gives up the runs that keep a Raft group from electing a leader |
 //! | `peer_reads` | serves consumers from another replica meanwhile |
 //! | `quorum` | rebuilds a metadata quorum that has lost its majority |
 #![forbid(unsafe_code)]
@@ -21,6 +22,7 @@ mod copy;
 mod drives;
 mod job;
 mod lost_ranges;
+mod lost_runs;
 mod offline;
 mod parts;
 mod peer_reads;

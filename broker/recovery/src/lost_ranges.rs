@@ -7,10 +7,11 @@
 //! replica. The range keeps its strays from being deleted, and lets a rebuild pass blank batches.
 
 use std::cell::RefCell;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::rc::{Rc, Weak};
 use std::time::Duration;
 
+use context::ShardContext;
 use metadata::PartitionId;
 use replica::{Checkpointer, OnlineLog, Partition, ReplicaObserver, ReplicaShard};
 use runtime::sync::Notify;
@@ -20,6 +21,7 @@ use crate::job::spawn_recovery;
 use crate::repair::Repairer;
 
 const ROUND_INTERVAL: Duration = Duration::from_secs(1);
+const PROBLEM_KIND: &str = "lost-records";
 
 /// Looks after the lost ranges of a shard.
 pub(crate) struct LostRangeMonitor {
@@ -27,6 +29,7 @@ pub(crate) struct LostRangeMonitor {
     affected: RefCell<BTreeMap<PartitionId, Weak<Partition>>>,
     /// Notified when a range is added.
     added: Notify,
+    shard: ShardContext,
     repairer: Rc<Repairer>,
     checkpointer: Rc<Checkpointer>,
 }
@@ -36,6 +39,7 @@ impl LostRangeMonitor {
         let part = Rc::new(LostRangeMonitor {
             affected: RefCell::default(),
             added: Notify::new(),
+            shard: replicas.shard.clone(),
             repairer: repairer.clone(),
             checkpointer: replicas.checkpointer.clone(),
         });
@@ -51,13 +55,36 @@ impl LostRangeMonitor {
         affected.values().filter_map(Weak::upgrade).filter(|it| it.check_owned().is_ok()).collect()
     }
 
+    /// Publishes the ranges for health, and returns the partitions' names.
+    fn report(&self, before: &BTreeSet<String>) -> BTreeSet<String> {
+        let (problems, mut reported) = (&self.shard.node.problems, BTreeSet::new());
+        for partition in self.partitions() {
+            let (name, state) = (partition.name(), partition.state());
+            let mut ranges = state.lost_ranges().iter();
+            let Some(first) = ranges.next() else { continue };
+            let more = if ranges.next().is_some() { ", and later ones," } else { "" };
+            let (base, end) = (first.base_offset, first.end_offset);
+            let message = format!(
+                "offsets {base} to {} of {name}{more} are lost; bring back a drive that has them, \
+                 or move the consumers to offset {end}",
+                end - 1
+            );
+            problems.report(PROBLEM_KIND, &name, message);
+            reported.insert(name);
+        }
+        before.difference(&reported).for_each(|name| problems.clear(PROBLEM_KIND, name));
+        reported
+    }
+
     async fn run_check_loop(self: Rc<Self>) {
+        let mut reported = BTreeSet::new();
         loop {
             for partition in self.partitions() {
                 if let Ok(log) = OnlineLog::of(&partition) {
                     self.check(&log).await;
                 }
             }
+            reported = self.report(&reported);
             if self.affected.borrow().is_empty() {
                 self.added.notified().await;
             } else {

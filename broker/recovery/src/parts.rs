@@ -13,6 +13,7 @@ use crate::copy::{Copier, CopySource, CopyThrottle, PartitionCopier, RemoteLogSo
 use crate::drives::{DriveContents, DriveFailures, Leftovers, Refill, Relocator};
 use crate::job::spawn_recovery;
 use crate::lost_ranges::LostRangeMonitor;
+use crate::lost_runs::RunSurveyor;
 use crate::offline::{OfflineAnnouncer, OfflineMonitor, OfflineReplicas, Rebuilder, UnusedSpills};
 use crate::peer_reads::PeerReads;
 use crate::quorum::{QuorumRebuilder, QuorumSurveyor, RequestFiles};
@@ -74,6 +75,7 @@ impl Recovery {
                 UncleanResponder::new(cluster, &adding, &partition_copier, &offers, &repairer),
                 OfflineMonitor::new(cluster, &announcer),
                 Rebuilder::new(cluster, &copier, &Refill::new(replicas, &leftovers)),
+                RunSurveyor::new(cluster),
                 DriveFailures::new(replicas, &offline),
                 Relocator::new(replicas, &leftovers),
                 partition_copier.clone(),

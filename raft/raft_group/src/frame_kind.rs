@@ -21,6 +21,8 @@ pub enum EntryKind {
     Control = 4,
     /// A change of the group's members; the payload is [`crate::ConfChange`].
     ConfChange = 5,
+    /// Stands for an inline entry of the same term and index, whose payload no voter can supply.
+    Stub = 6,
 }
 
 /// The type of a frame.
@@ -59,6 +61,7 @@ impl EntryKind {
             3 => EntryKind::ExtentRef,
             4 => EntryKind::Control,
             5 => EntryKind::ConfChange,
+            6 => EntryKind::Stub,
             _ => return None,
         })
     }
@@ -71,6 +74,7 @@ impl EntryKind {
             EntryKind::ExtentRef => &[3],
             EntryKind::Control => &[4],
             EntryKind::ConfChange => &[5],
+            EntryKind::Stub => &[6],
         }
     }
 }
@@ -114,7 +118,7 @@ mod tests {
     fn every_kind_reads_back_from_its_number_and_no_other_number_is_a_kind() {
         let known = (0..=u8::MAX).filter_map(|b| FrameKind::from_byte(b).map(|k| (b, k)));
         let known: Vec<_> = known.collect();
-        assert_eq!(known.len(), 14);
+        assert_eq!(known.len(), 16);
         for (byte, kind) in known {
             assert_eq!(kind.to_byte(), byte);
             if let FrameKind::Entry(kind) = kind {

@@ -21,6 +21,7 @@ use slog::Logger;
 
 use crate::apply::{Event, Leadership, LeadershipChange, Outbox};
 use crate::commit_notices::CommitNotices;
+use crate::dropped_tail::DroppedTail;
 use crate::frame_kind::FrameKind;
 use crate::group_confirmation::Confirmation;
 use crate::group_log::{GroupLog, LogEntry};
@@ -31,7 +32,6 @@ use crate::group_snapshot::Installing;
 use crate::group_state::{EntryId, HardState, LogStart, Membership, Origin};
 use crate::lost_entries::LostEntries;
 use crate::options::RaftOptions;
-use crate::references::DroppedTail;
 use crate::replica_lag::LagLimit;
 use crate::unwritten::{Unwritten, seal_rewrite};
 use crate::window::{Window, WindowLimits, WindowTicket};
@@ -100,7 +100,7 @@ pub(crate) struct Group {
     pub(crate) lost: Option<LostEntries>,
     /// The part of `lost` that is kept across restarts, until the durable log has made up for it.
     pub(crate) lost_references: Option<EntryId>,
-    /// The entries that were dropped at startup, until a leader changes the log.
+    /// The entries that were dropped at startup, until they return or a leader replaces them.
     pub(crate) dropped: Option<DroppedTail>,
     /// The index of the entry that is being appended, and the reference to seal for it.
     pub(crate) reference: Option<(u64, Vec<u8>)>,
@@ -248,19 +248,19 @@ impl Group {
         Ok(())
     }
 
-    /// Seals copies of the entries from `first` on, and points the log at them.
+    /// Seals copies of the entries from `first` on, dropped ones included, and points the log at them.
     fn rewrite_entries<W: FrameLog>(
         &mut self,
         first: u64,
         wal: &W,
         out: &mut Outbox,
     ) -> Result<(), WalError> {
-        for index in first..=self.raft.raft_log.store.last_index_known() {
-            let entry = self.raft.raft_log.store.entry(index).expect("no gaps").clone();
+        for index in first..=self.last_held().1.0 {
+            let entry = self.held_entry(index).expect("no gaps").clone();
             let copy = self.seal_copy(index, &entry, wal, out)?;
-            self.raft.raft_log.store.replace(index, copy);
+            self.replace_held(index, copy);
         }
-        self.rewrite_dropped(wal, out)
+        Ok(())
     }
 
     /// Seals a copy of the entry at `index`. Returns the entry as its new frame holds it.
@@ -276,7 +276,12 @@ impl Group {
         let tag = kind.tag(self.id, Term(entry.term), RaftIndex(index));
         let sealed = seal_rewrite(wal, tag, &entry.payload, entry.checksum)?;
         self.push_unwritten(Unwritten::at(sealed.position, sealed.bytes), out);
-        Ok(LogEntry { payload: sealed.payload, position: sealed.position, ..*entry })
+        Ok(LogEntry {
+            payload: sealed.payload,
+            position: sealed.position,
+            is_stored: false,
+            ..*entry
+        })
     }
 
     /// Starts an election if this replica is the sole voter. It is leader when this returns, and is

@@ -34,12 +34,22 @@ pub(crate) struct LogEntry {
     pub position: WalPosition,
     /// The payload is still the reference that was recovered from the WAL (`references.rs`).
     pub is_reference: bool,
+    /// The payload is whole, but the WAL has only a reference to it.
+    pub is_stored: bool,
 }
 
 impl LogEntry {
     /// An entry with its payload, whose checksum is not known.
     pub fn new(term: u64, kind: EntryKind, payload: Bytes, position: WalPosition) -> LogEntry {
-        LogEntry { term, kind, payload, checksum: None, position, is_reference: false }
+        LogEntry {
+            term,
+            kind,
+            payload,
+            checksum: None,
+            position,
+            is_reference: false,
+            is_stored: false,
+        }
     }
 
     /// The memory that the entry retains.
@@ -81,7 +91,7 @@ pub(crate) fn raft_entry(kind: EntryKind, payload: Bytes, checksum: Option<u32>)
 
 /// The kind of an entry, or `None` if it is invalid. Entries that `raft` creates itself have no
 /// context: the first entry of a term, and the one that leaves a joint configuration.
-pub(crate) fn kind_of(entry: &eraftpb::Entry) -> Option<EntryKind> {
+pub fn kind_of(entry: &eraftpb::Entry) -> Option<EntryKind> {
     let kind = match entry.context[..] {
         [] if entry.entry_type == EntryType::EntryNormal && entry.data.is_empty() => {
             EntryKind::Empty
@@ -212,13 +222,6 @@ impl GroupLog {
             entry.payload = Bytes::new();
         }
         self.released_to = self.released_to.max(last);
-    }
-
-    /// The payloads of the inline entries that follow `index`.
-    pub fn inline_payloads_after(&self, index: u64) -> Vec<Bytes> {
-        let entries = (index + 1..).map_while(|index| self.entry(index));
-        let inline = entries.filter(|entry| entry.kind == EntryKind::Inline);
-        inline.map(|entry| entry.payload.clone()).collect()
     }
 
     /// The entry at `index`, unless its payload was released.
@@ -407,7 +410,7 @@ mod tests {
 
     #[test]
     fn the_kind_of_an_entry_survives_the_raft_crate() {
-        for byte in 1..=5 {
+        for byte in 1..=6 {
             let kind = EntryKind::from_byte(byte).unwrap();
             let small = raft_entry(kind, Bytes::new(), Some(7));
             assert_eq!((kind_of(&small), checksum_of(&small)), (Some(kind), None));

@@ -192,12 +192,13 @@ impl Group {
                 }
             };
             add(&frame);
+            let is_stored = reference.is_some();
             let (payload, checksum) = match reference {
                 Some(_) => (entry.data.clone(), checksum_of(entry)),
                 None => (frame.payload, Some(frame.checksum)),
             };
             let stored = LogEntry::new(entry.term, kind, payload, frame.position);
-            log.store.append(entry.index, LogEntry { checksum, ..stored });
+            log.store.append(entry.index, LogEntry { checksum, is_stored, ..stored });
         }
         if let Some((index, term)) = last_entry {
             log.stable_entries(index, term);

@@ -150,7 +150,7 @@ impl Group {
         // Use the last checkpoint, not the log start: checkpointed entries stay in memory for other
         // members, but their frames have been released.
         let before = self.checkpoint(self.checkpointed)?;
-        let next = self.raft.raft_log.store.position_after(before.start.index);
+        let next = self.position_after(before.start.index);
         let copied = self.rewriting.as_ref().map(|rewriting| rewriting.needed);
         let needed = [next, copied].into_iter().flatten().min();
         // A group that was just created here still needs its first frame.

@@ -39,6 +39,7 @@ impl Group {
         if self.abstains(&message) {
             return Ok(Ok(()));
         }
+        self.restore_resent(&message, wal, out)?;
         self.note_response(&message);
         self.note_readers(&message, out);
         self.note_unneeded(&message);

@@ -15,6 +15,7 @@ mod byte_reader;
 mod commit_loop;
 mod commit_notices;
 mod conf_change;
+mod dropped_tail;
 mod error;
 mod frame_kind;
 mod frame_log;
@@ -60,10 +61,12 @@ pub use apply::{
     NoPeers, Replicated, SnapshotOffer, Transport,
 };
 pub use conf_change::{ConfChange, MemberChange};
+pub use dropped_tail::{HeldEntry, Holding};
 pub use error::{GroupError, ProposeError, RecoveryError, StateError, StepError, WindowFull};
 pub use frame_kind::{EntryKind, FrameKind};
 pub use frame_log::FrameLog;
 pub use group_checks::TERMS_AHEAD_MAX;
+pub use group_log::kind_of;
 pub use group_state::{
     EntryId, GroupCheckpoint, HardState, LogStart, MEMBERS_MAX, MEMBERS_READ_MAX, Membership,
     Origin,

@@ -1,5 +1,5 @@
 //! Recovers a follower that lost acknowledged entries: its last WAL write was corrupted, or a
-//! payload that it stored elsewhere (`references.rs`).
+//! payload that it stored elsewhere (`dropped_tail.rs`).
 //!
 //! ```text
 //! leader     each heartbeat carries the last entry that the follower acknowledged (index and term)
@@ -61,6 +61,11 @@ impl LostEntries {
     /// The loss of a log's end that the replica has found itself. It has lost no vote.
     pub fn up_to((term, index): EntryId) -> LostEntries {
         LostEntries { last: (term.0, index.0), leader_term: 0 }
+    }
+
+    /// Whether a log that ends with this entry lacks some of the lost ones.
+    pub fn reach_past(&self, (term, index): EntryId) -> bool {
+        self.last > (term.0, index.0)
     }
 
     /// Whether `message` could elect a leader that lacks the entries.

@@ -3,24 +3,19 @@
 //! The broker makes the payload durable first, and the entry's frame then holds only a *reference*
 //! to it. That is a choice of each replica: in memory and on the wire the entry is like any other.
 //!
-//! After a restart the broker must resolve every reference. If it cannot, the replica has lost that
-//! entry and the later ones, and recovers them as from a corrupt WAL tail (`lost_entries.rs`).
-//! Checkpoints and origins record that until the durable log is as up to date again.
-//!
-//! The dropped entries stay in the WAL until a leader changes the log. If every replica has lost the
-//! payload, they are the only copy of the later entries, and a restart tries the reference again.
-
-use std::collections::VecDeque;
+//! After a restart the broker must resolve every reference, or drop the end of the log
+//! (`dropped_tail.rs`). Checkpoints and origins record such a loss until the durable log is as up to
+//! date again.
 
 use bytes::Bytes;
-use local_store::wal::{WalError, WalPosition};
+use local_store::wal::WalError;
 use raft::eraftpb::{Message, MessageType};
 
 use crate::apply::Outbox;
 use crate::group::Group;
 use crate::group_log::{LogEntry, kind_of, raft_entry};
 use crate::{
-    EntryId, EntryKind, FrameLog, ProposeError, RaftGroupId, RaftIndex, RaftShard, RecoveredGroup,
+    EntryKind, FrameLog, ProposeError, RaftGroupId, RaftIndex, RaftShard, RecoveredGroup,
     StepError, Term, WindowTicket,
 };
 
@@ -30,15 +25,6 @@ pub struct StoredPayload {
     pub payload: Bytes,
     /// What the WAL stores instead.
     pub reference: Vec<u8>,
-}
-
-/// The end of a recovered log that was dropped because a reference could not be resolved.
-#[derive(Debug)]
-pub(crate) struct DroppedTail {
-    /// The last entry that was kept.
-    after: EntryId,
-    /// Never empty.
-    entries: VecDeque<LogEntry>,
 }
 
 /// Whether a message is an append. Only appends depend on the order of their arrival.
@@ -68,32 +54,24 @@ pub fn split_append(mut message: Message) -> Vec<Message> {
 }
 
 impl Group {
-    /// The first frame that holds an entry after `index`, dropped ones included.
-    pub(crate) fn position_after(&self, index: RaftIndex) -> Option<WalPosition> {
-        let dropped = || self.dropped.as_ref().map(|dropped| dropped.entries[0].position);
-        self.raft.raft_log.store.position_after(index).or_else(dropped)
-    }
-
-    /// Seals copies of the dropped entries. The log's own copies must come directly before.
-    pub(crate) fn rewrite_dropped<W: FrameLog>(
+    /// See [`RaftShard::seal_stored`].
+    fn seal_stored<W: FrameLog>(
         &mut self,
+        is_wanted: impl Fn(&Bytes) -> bool,
         wal: &W,
         out: &mut Outbox,
-    ) -> Result<(), WalError> {
-        let Some(mut dropped) = self.dropped.take() else { return Ok(()) };
-        for (index, entry) in (dropped.after.1.0 + 1..).zip(&mut dropped.entries) {
-            *entry = self.seal_copy(index, entry, wal, out)?;
+    ) -> Result<bool, WalError> {
+        let first = self.raft.raft_log.first_index().max(self.checkpointed.0 + 1);
+        let mut has_sealed = false;
+        for index in first..=self.last_held().1.0 {
+            let stored = self.held_entry(index).filter(|it| it.is_stored && is_wanted(&it.payload));
+            let Some(entry) = stored.cloned() else { continue };
+            let copy = self.seal_copy(index, &entry, wal, out)?;
+            // A replay still needs the reference, to reach the entries between it and the copy.
+            self.replace_held(index, LogEntry { position: entry.position, ..copy });
+            has_sealed = true;
         }
-        self.dropped = Some(dropped);
-        Ok(())
-    }
-
-    /// Gives up the dropped entries once the log has changed, and their record once it is durable.
-    pub(crate) fn note_references_restored(&mut self) {
-        let log = &self.raft.raft_log;
-        let id_of = |index| Some((log.store.term_at(index)?, RaftIndex(index)));
-        self.dropped.take_if(|dropped| Some(dropped.after) != id_of(log.last_index()));
-        self.lost_references.take_if(|lost| Some(*lost) <= id_of(log.persisted));
+        Ok(has_sealed)
     }
 
     fn propose_stored<W: FrameLog>(
@@ -167,6 +145,16 @@ impl<W: FrameLog> RaftShard<W> {
         .unwrap_or_else(|error| Err(error.into()))
     }
 
+    /// Copies the wanted stored payloads that are still in memory into the WAL. After
+    /// [`RaftShard::all_durable`], no restart needs their references. Returns whether there were any.
+    pub fn seal_stored(&self, raft_group: RaftGroupId, is_wanted: impl Fn(&Bytes) -> bool) -> bool {
+        let mut state = self.state.borrow_mut();
+        self.step_group(&mut state, raft_group, |group, out, _, wal| {
+            group.seal_stored(is_wanted, wal, out)
+        })
+        .unwrap_or(false)
+    }
+
     /// Whether an append is from the current leader and continues this replica's log at its end.
     pub fn is_next_append(&self, raft_group: RaftGroupId, append: &Message) -> bool {
         self.state.borrow().group(raft_group).is_some_and(|group| {
@@ -201,14 +189,6 @@ impl RecoveredGroup {
     pub fn resolve(&mut self, index: RaftIndex, kind: EntryKind, payload: Bytes) {
         let entry = &mut self.entries[(index.0 - self.start.index.0 - 1) as usize];
         (entry.kind, entry.payload, entry.is_reference) = (kind, payload, false);
-    }
-
-    /// Drops the entries from `index` on. The replica may have acknowledged them, so it will elect
-    /// no leader that lacks them.
-    pub fn lose_entries_from(&mut self, index: RaftIndex) {
-        self.lost = self.lost.max(Some(self.last()));
-        let entries = self.entries.split_off((index.0 - self.start.index.0 - 1) as usize);
-        assert!(!entries.is_empty(), "no entry {index} in Raft group {}", self.raft_group);
-        self.dropped = Some(DroppedTail { after: self.last(), entries });
+        entry.is_stored = kind == EntryKind::Inline;
     }
 }

@@ -22,9 +22,9 @@ use local_store::wal::{FrameTag, WalPosition};
 use runtime::Mutant;
 
 use crate::conf_change::ConfChange;
+use crate::dropped_tail::DroppedTail;
 use crate::frame_kind::FrameKind;
 use crate::group_log::LogEntry;
-use crate::references::DroppedTail;
 use crate::{
     EntryId, EntryKind, GroupCheckpoint, HardState, LogStart, Membership, Origin, RaftGroupId,
     RaftIndex, RecoveryError, ReplicaId, StateError, Term,

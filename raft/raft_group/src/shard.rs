@@ -319,13 +319,6 @@ impl<W: FrameLog> RaftShard<W> {
         log.whole_entry(index.0).map(|entry| entry.payload.clone())
     }
 
-    /// The payloads of the inline entries that this replica does not know to be committed.
-    pub fn uncommitted_payloads(&self, raft_group: RaftGroupId) -> Vec<Bytes> {
-        let state = self.state.borrow();
-        let log = state.group(raft_group).map(|group| &group.raft.raft_log);
-        log.map(|log| log.store.inline_payloads_after(log.committed)).unwrap_or_default()
-    }
-
     /// The term of an entry that is still in memory, or of the log start.
     pub fn entry_term(&self, raft_group: RaftGroupId, index: RaftIndex) -> Option<Term> {
         self.state.borrow().group(raft_group)?.raft.raft_log.store.term_at(index.0)

@@ -6,21 +6,25 @@
 use std::rc::Rc;
 use std::time::Duration;
 
+use bytes::Bytes;
 use context::{Images, Problem, ShardContext, pools};
 use controller::QuorumSize;
 use controller::health::{FULL_DISKS, Finding, NodeState, Report, Survey, assess};
 use futures_util::future::{LocalBoxFuture, join_all};
-use metadata::{FormatVersion, METADATA_SHARD, NodeId, staleness};
+use metadata::{FormatVersion, METADATA_SHARD, NodeId, RaftGroupId, staleness};
 use replica::{DiskReport, DiskState, Raft, ReplicaShard};
+use rpc::CallFailure;
+use runtime::Mutant;
 use runtime::task::compute;
 use runtime::time::timeout;
 use serde::{Deserialize, Serialize};
 
 use super::probes::{Prober, peer};
 use crate::discovery::metadata_voters;
+use crate::messages::decode_call;
 use crate::metadata_writer::MetadataWriter;
 use crate::methods::Method;
-use crate::peers::{Extended, PeerCall, Peers};
+use crate::peers::{Payload, PeerCall, Peers};
 use crate::quorum::{QuorumMonitor, QuorumReport};
 use crate::redundancy::quorum_size;
 use crate::upgrade::FormatUpgrades;
@@ -41,10 +45,25 @@ struct NodeReport {
     voters_intended: usize,
 }
 
-/// The extension has the node's warnings.
-type NodeResponse = Extended<Option<NodeReport>, Vec<Problem>>;
+/// The response of an older release ends after the report, or after the warnings.
+#[derive(Default)]
+struct NodeResponse {
+    report: Option<NodeReport>,
+    warnings: Vec<Problem>,
+    groups_in_doubt: Vec<u64>,
+}
 
-const NO_RESPONSE: NodeResponse = Extended(None, None);
+impl Payload for NodeResponse {
+    fn encode(self) -> Vec<Bytes> {
+        (self.report, self.warnings, self.groups_in_doubt).encode()
+    }
+
+    fn decode(body: Bytes) -> Result<NodeResponse, CallFailure> {
+        // A zero byte is an empty list, and a reader ignores trailing bytes.
+        let (report, warnings, groups_in_doubt) = decode_call(&[&body[..], &[0, 0]].concat())?;
+        Ok(NodeResponse { report, warnings, groups_in_doubt })
+    }
+}
 
 impl PeerCall for NodeHealth {
     const METHOD: Method = Method::NodeHealth;
@@ -95,7 +114,10 @@ impl Health {
         });
         peers.register(&part, async |_: NodeHealth, it: Rc<Self>| {
             let warnings = it.shard.node.warnings.list_with_each_of(pools::WARNING_KIND);
-            Extended(it.report(), Some(warnings))
+            let in_doubt = staleness::groups_in_doubt(&it.images.current()).into_iter();
+            let in_doubt = in_doubt.filter(|_| !Mutant::LostRunBlamesNetwork.is_on());
+            let groups_in_doubt = in_doubt.map(|group| group.0).collect();
+            NodeResponse { report: it.report(), warnings, groups_in_doubt }
         });
         peers.register(&part, async |RelayHealth(node), it: Rc<Self>| it.ask(node, node).await);
         part
@@ -106,7 +128,7 @@ impl Health {
             true => self.peers.call(peer(node), NodeHealth, CALL_TIMEOUT).await,
             false => self.peers.call(peer(through), RelayHealth(node), CALL_TIMEOUT).await,
         };
-        response.unwrap_or(NO_RESPONSE)
+        response.unwrap_or_default()
     }
 
     fn report(&self) -> Option<NodeReport> {
@@ -162,10 +184,10 @@ impl Health {
             true => Some(true),
             false => self.upgrades.supports(node, FormatVersion::V7).await,
         };
-        let Extended(report, warnings) = match knows_call {
+        let NodeResponse { report, warnings, groups_in_doubt } = match knows_call {
             Some(true) => self.ask(node, self.prober.route_to(node)).await,
             Some(false) => return Some(NodeState::default()),
-            None => NO_RESPONSE,
+            None => NodeResponse::default(),
         };
         let Some(NodeReport { problems, may_be_stale, is_controller, voters_intended }) = report
         else {
@@ -176,8 +198,16 @@ impl Health {
         let is_full = self.disk.report_of(node) == Some(DiskReport::Full);
         let full = is_full.then(|| Finding::new(FULL_DISKS, String::new(), Vec::new()));
         let problems = problems.into_iter().map(finding).chain(full).collect();
-        let warnings = warnings.into_iter().flatten().map(finding).collect();
-        Some(NodeState { problems, warnings, may_be_stale, is_controller, voters_intended })
+        let warnings = warnings.into_iter().map(finding).collect();
+        let groups_in_doubt = groups_in_doubt.into_iter().map(RaftGroupId).collect();
+        Some(NodeState {
+            problems,
+            warnings,
+            may_be_stale,
+            groups_in_doubt,
+            is_controller,
+            voters_intended,
+        })
     }
 }
 
@@ -194,6 +224,19 @@ mod tests {
         let (kind, message) = ("k".to_owned(), "m".to_owned());
         let problems = vec![Problem { kind, message, affected: vec!["a".to_owned()] }];
         NodeReport { problems, may_be_stale, is_controller: true, voters_intended }
+    }
+
+    #[test]
+    fn the_shorter_responses_of_older_releases_are_read() {
+        let (warnings, report) = (report(3, true).problems, Some(report(3, true)));
+        let bodies = [encode(&report), encode(&(&report, &warnings))];
+        let newest = NodeResponse { report, warnings, groups_in_doubt: vec![7] }.encode().concat();
+        assert_eq!(newest, [&bodies[1][..], &[1, 7]].concat());
+        let lists = |body| {
+            let read = NodeResponse::decode(body).unwrap();
+            (read.report.unwrap().problems.len(), read.warnings.len(), read.groups_in_doubt.len())
+        };
+        assert_eq!((bodies.map(lists), lists(newest.into())), ([(1, 0, 0), (1, 1, 0)], (1, 1, 1)));
     }
 
     #[test]

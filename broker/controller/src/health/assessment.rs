@@ -2,9 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use metadata::{Image, NodeId};
+use metadata::{Image, NodeId, RaftGroupId};
 
-use super::availability::{Availability, FULL_DISKS, Replicas};
+use super::availability::{Availability, FULL_DISKS, Replicas, WAITING_GROUPS, supply_lost_runs};
 use super::intent;
 use super::report::{Finding, Report, Step};
 use crate::QuorumSize;
@@ -28,12 +28,15 @@ pub struct NodeState {
     pub problems: Vec<Finding>,
     pub warnings: Vec<Finding>,
     pub may_be_stale: bool,
+    /// See [`metadata::staleness::groups_in_doubt`]. Older releases report none.
+    pub groups_in_doubt: Vec<RaftGroupId>,
     pub is_controller: bool,
     pub voters_intended: usize,
 }
 
 /// The health of the cluster. Visits every partition, so call it off the shard.
-pub fn assess(image: &Image, mut size: QuorumSize, survey: Survey) -> Report {
+pub fn assess(image: &Image, mut size: QuorumSize, mut survey: Survey) -> Report {
+    discount_waiting_groups(&mut survey);
     let availability = availability(image, &survey);
     let (mut of_nodes, mut warnings, mut candidates) = (Vec::new(), Vec::new(), Vec::new());
     for (node, state) in survey.responses {
@@ -66,6 +69,16 @@ pub fn assess(image: &Image, mut size: QuorumSize, survey: Survey) -> Report {
     }
 }
 
+/// A group that waits for lost records is silent on every node, which is no fault of the network.
+fn discount_waiting_groups(survey: &mut Survey) {
+    let problems = survey.responses.values().flat_map(|state| &state.problems);
+    let ids = problems.filter(|it| it.kind == WAITING_GROUPS).flat_map(|it| &it.affected);
+    let waiting = BTreeSet::from_iter(ids.filter_map(|id| id.parse().ok().map(RaftGroupId)));
+    for state in survey.responses.values_mut().filter(|it| !it.groups_in_doubt.is_empty()) {
+        state.may_be_stale = state.groups_in_doubt.iter().any(|group| !waiting.contains(group));
+    }
+}
+
 fn availability(image: &Image, survey: &Survey) -> Availability {
     let reporting = |condition: fn(&NodeState) -> bool| {
         survey.responses.iter().filter(|(_, it)| condition(it)).map(|(node, _)| *node).collect()
@@ -87,6 +100,7 @@ fn availability(image: &Image, survey: &Survey) -> Availability {
         silent: survey.silent.clone(),
         cut_off: reporting(|it| it.may_be_stale),
         full_disks: reporting(|it| it.problems.iter().any(|it| it.kind == FULL_DISKS)),
+        with_lost_runs: reporting(|it| it.problems.iter().any(|it| it.kind == WAITING_GROUPS)),
         maintenance: image.nodes_in_maintenance().collect(),
         partitions: Default::default(),
     };
@@ -104,6 +118,7 @@ fn availability(image: &Image, survey: &Survey) -> Availability {
 /// command that gives up records.
 fn with_step(problem: Finding) -> Finding {
     let step = match problem.kind.as_str() {
+        WAITING_GROUPS => supply_lost_runs(),
         "stalled-disks" => Step::wait_after("repair or replace the drive that hangs"),
         "store-failing" => Step::wait_after("make the object store available again"),
         "store-not-configured" => Step::wait_after("restart the node with an object store"),

@@ -13,6 +13,8 @@ use crate::has_majority;
 
 /// The kind under which a node reports that one of its drives is below its reserve.
 pub const FULL_DISKS: &str = "full-disks";
+/// The kind under which a node reports the ids of the Raft groups that wait for records it has lost.
+pub const WAITING_GROUPS: &str = "waiting-groups";
 
 /// Whether a partition serves, and with all its replicas.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -74,6 +76,8 @@ pub struct Availability {
     /// Nodes that run, but lack a connection to or from others.
     pub cut_off: BTreeSet<NodeId>,
     pub full_disks: BTreeSet<NodeId>,
+    /// Nodes that report [`WAITING_GROUPS`].
+    pub with_lost_runs: BTreeSet<NodeId>,
     pub maintenance: BTreeSet<NodeId>,
     pub partitions: Partitions,
 }
@@ -109,6 +113,7 @@ impl Impaired {
 /// Why a replica does not serve; the most urgent comes last.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Cause {
+    LostRun,
     CutOff,
     FullDisk,
     NodeRemoved,
@@ -165,8 +170,10 @@ impl Availability {
             Some(Cause::FullDisk)
         } else if offline.contains(&node) {
             Some(Cause::FailedFiles)
+        } else if self.has_majority && self.cut_off.contains(&node) {
+            Some(Cause::CutOff)
         } else {
-            (self.has_majority && self.cut_off.contains(&node)).then_some(Cause::CutOff)
+            self.with_lost_runs.contains(&node).then_some(Cause::LostRun)
         }
     }
 
@@ -246,6 +253,7 @@ impl Availability {
         let Partitions { removed_nodes, nodes_with_failed_files, .. } = &self.partitions;
         match cause {
             None => Step::wait_after("let the replicas elect their leaders and catch up"),
+            Some(Cause::LostRun) => supply_lost_runs(),
             Some(Cause::CutOff) => Step::wait_after(&format!(
                 "repair the network between {} and the other nodes",
                 named(&self.nodes_cut_off())
@@ -294,6 +302,10 @@ impl Availability {
         let host = if self.has_majority { "" } else { " on the host of a surviving node" };
         recover(format!("{start}; only if {lost} lost for good and switched off, run{host}"), &down)
     }
+}
+
+pub(super) fn supply_lost_runs() -> Step {
+    Step::wait_after("bring back the files or the nodes that the Raft groups wait for")
 }
 
 /// The command shows its plan, and asks before it loses a record.

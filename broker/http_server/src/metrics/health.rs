@@ -5,7 +5,7 @@ use context::{NodeContext, Problem, Problems};
 use controller::QuorumSize;
 use controller::health::{Finding, NodeState, Report, Survey, assess};
 use metadata::METADATA_SHARD;
-use metadata::staleness::{lacks_metadata_leader, may_be_stale};
+use metadata::staleness::{groups_in_doubt, lacks_metadata_leader, may_be_stale};
 
 use super::exposition::{Exposition, label};
 
@@ -29,8 +29,9 @@ fn report(node: &NodeContext) -> Report {
     let Some(image) = node.metrics.image() else {
         return Report { problems, warnings, ..Report::default() };
     };
-    let may_be_stale = may_be_stale(&image);
-    let own = NodeState { problems, warnings, may_be_stale, ..NodeState::default() };
+    let (may_be_stale, groups_in_doubt) = (may_be_stale(&image), groups_in_doubt(&image));
+    let own =
+        NodeState { problems, warnings, may_be_stale, groups_in_doubt, ..NodeState::default() };
     let (has_majority, responses) = (!lacks_metadata_leader(&image), [(image.node, own)].into());
     let gauges = &node.metrics.shards[METADATA_SHARD.index()];
     let voters = gauges.metadata_voters.get() as usize;

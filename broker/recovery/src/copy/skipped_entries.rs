@@ -38,7 +38,7 @@ impl SkippedEntries {
         let is_skipped = |batch: &Bytes| {
             BatchHeader::parse(batch).is_ok_and(|it| skipped.contains(&it.base_offset))
         };
-        let payloads = self.raft.uncommitted_payloads(group);
+        let payloads = replica::uncommitted_payloads(&self.raft, group, false);
         let items = payloads.iter().flat_map(|payload| entry::items(payload).map_while(Result::ok));
         let own = items.filter(|item| item.kind == ItemKind::Batch && item.partition == id);
         let batches: Vec<Bytes> = own.map(|item| item.body).filter(is_skipped).collect();

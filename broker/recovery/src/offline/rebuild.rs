@@ -87,6 +87,7 @@ pub(crate) struct Rebuilder {
     shard: ShardContext,
     images: Images,
     partitions: Partitions,
+    raft: Rc<replica::Raft>,
     maintenance: Maintenance,
     backlog: Rc<Backlog>,
     spills: Rc<Spills>,
@@ -110,6 +111,7 @@ impl Rebuilder {
             shard: replicas.shard.clone(),
             images: replicas.images.clone(),
             partitions: replicas.partitions.clone(),
+            raft: replicas.raft.clone(),
             maintenance: replicas.maintenance.clone(),
             backlog: replicas.backlog.clone(),
             spills: replicas.spills.clone(),
@@ -141,6 +143,10 @@ impl Rebuilder {
                 let attempts = attempts.entry(partition.id).or_insert_with(Attempts::new);
                 if attempts.due > Instant::now() || !log.may_reopen() {
                     continue;
+                }
+                // A new drive or a reopening takes away what the references point to.
+                if replica::move_runs_into_wal(&self.raft, partition).await.is_err() {
+                    return;
                 }
                 match self.refill.prepare_rebuild(&log) {
                     Ok(Readiness::Ready) => {}

@@ -25,6 +25,13 @@ use crate::repair::Repairer;
 /// Longest wait for the metadata entry of an election, and for a copy in progress.
 const WAIT_MAX: Duration = Duration::from_secs(2);
 
+/// The uncommitted batches that continue a replica.
+struct Tail {
+    last: BatchHeader,
+    /// None of them stands for lost records.
+    is_whole: bool,
+}
+
 /// The replicas' side of unclean elections.
 pub(crate) struct UncleanResponder {
     adding: Rc<AddingReplicas>,
@@ -82,7 +89,7 @@ impl UncleanResponder {
     fn survey_one(
         &self,
         id: PartitionId,
-        last_batches: &mut BTreeMap<RaftGroupId, BTreeMap<PartitionId, BatchHeader>>,
+        last_batches: &mut BTreeMap<RaftGroupId, BTreeMap<PartitionId, Tail>>,
     ) -> Surveyed {
         let image = self.images.current();
         if !self.checkpointer.is_settled() || self.handovers.is_in_progress(id) {
@@ -110,24 +117,30 @@ impl UncleanResponder {
             return Surveyed::Online(committed);
         }
         // Nodes that the metadata leader has fenced may still reach this one and lead its group.
-        let status = self.raft.status(group).filter(|status| {
+        let is_at_rest = self.raft.status(group).is_some_and(|status| {
             status.leadership.leadership == Leadership::Following(None)
                 && self.salvager.has_applied(group)
         });
-        let Some(status) = status else { return Surveyed::Unknown };
-        let last_term = self.raft.entry_term(group, status.last_index).map_or(0, |term| term.0);
-        let last = last_batches.entry(group).or_insert_with(|| self.last_uncommitted(group));
-        let last = last.get(&id).filter(|last| last.next_offset() > high_watermark);
-        let (end, last_epoch) = last
-            .map_or((high_watermark, epoch), |it| (it.next_offset(), it.partition_leader_epoch));
-        Surveyed::Online(ReplicaSurvey { last_term, end, epochs: [epoch, last_epoch], ..committed })
+        if !is_at_rest {
+            return Surveyed::Unknown;
+        }
+        let last_term = self.raft.last_held(group).map_or(0, |(term, _)| term.0);
+        let tails = last_batches.entry(group).or_insert_with(|| self.last_uncommitted(group));
+        let tail = tails.get(&id).filter(|tail| tail.last.next_offset() > high_watermark);
+        let (end, last_epoch) = tail.map_or((high_watermark, epoch), |Tail { last, .. }| {
+            (last.next_offset(), last.partition_leader_epoch)
+        });
+        let (epochs, is_whole) =
+            ([epoch, last_epoch], is_whole && tail.is_none_or(|it| it.is_whole));
+        Surveyed::Online(ReplicaSurvey { last_term, high_watermark, end, epochs, is_whole })
     }
 
-    fn last_uncommitted(&self, group: RaftGroupId) -> BTreeMap<PartitionId, BatchHeader> {
-        let tails = self.salvager.uncommitted(group).into_iter();
-        tails
-            .filter_map(|(id, batches)| Some((id, BatchHeader::parse(batches.last()?).ok()?)))
-            .collect()
+    fn last_uncommitted(&self, group: RaftGroupId) -> BTreeMap<PartitionId, Tail> {
+        let tails = self.salvager.uncommitted(group).into_iter().filter_map(|(id, batches)| {
+            let is_whole = !batches.iter().any(|batch| replica::is_blank(batch));
+            Some((id, Tail { last: BatchHeader::parse(batches.last()?).ok()?, is_whole }))
+        });
+        tails.collect()
     }
 
     /// The ends of those replicas that are complete and durable.

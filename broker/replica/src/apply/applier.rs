@@ -9,6 +9,7 @@ use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
 use context::{Images, ShardContext};
+use local_store::log::LostRange;
 use local_store::wal::Wal;
 use metadata::{METADATA_GROUP, RaftGroupId};
 use partition::cached_bytes;
@@ -25,6 +26,7 @@ use crate::apply::handover_stages::HandoverStages;
 use crate::extents::queue::ExtentQueues;
 use crate::format::entry::{self, Item, ItemKind, Run};
 use crate::format::extent_ref::ExtentRef;
+use crate::format::run_ref::{RunRef, is_blank};
 use crate::handles::backlog::{Backlog, SMALL_BATCH_BYTES_MAX};
 use crate::handles::disk_state::DiskState;
 use crate::hooks::cluster_events::ClusterEvents;
@@ -70,7 +72,11 @@ pub(crate) struct Applier {
 }
 
 impl Apply for &Applier {
-    fn apply(&mut self, committed: Committed) {
+    fn apply(&mut self, mut committed: Committed) {
+        if committed.kind == EntryKind::Stub {
+            // From here on a stub has the items and the size of its run.
+            committed.payload = RunRef::stored(&committed.payload).blank_run();
+        }
         self.shard.metrics.entries_committed.add(1);
         match self.must_hold(&committed) {
             true => {
@@ -200,9 +206,36 @@ impl Applier {
 
     /// Applies a batch that no Raft entry commits (`salvage.rs`).
     pub(crate) fn apply_outside_raft(&self, partition: &Rc<Partition>, body: Bytes) {
+        if is_blank(&body) {
+            self.note_lost(partition, &body);
+        }
         let item = Item { kind: ItemKind::Batch, memory: false, partition: partition.id, body };
         self.apply_item(partition, item, false);
         self.backlog.schedule_checkpoint();
+    }
+
+    /// Must be called before a blank batch is applied.
+    fn note_lost(&self, partition: &Rc<Partition>, blank: &[u8]) {
+        let header = BatchHeader::parse(blank).expect("a blank batch is made from a header");
+        self.observers.records_lost(partition, LostRange::of(&header));
+    }
+
+    /// Applies the blank batches of a stub like those of its run.
+    fn apply_stub(&self, group: RaftGroupId, payload: &Bytes) {
+        let run = Run::of(payload).expect("a stub is expanded to a run");
+        let is_in_group = |it: &Rc<Partition>| it.state.borrow().group() == group;
+        let Some(partition) = self.partitions.get(run.partition).filter(is_in_group) else {
+            return;
+        };
+        self.extent_queues.run_committed(group, &run);
+        for mut item in entry::items(payload).flatten() {
+            if Mutant::StubSkipsProducerState.is_on() {
+                item.body = [&item.body[..43], &[0xff; 14], &item.body[57..]].concat().into();
+            }
+            self.note_lost(&partition, &item.body);
+            self.apply_item(&partition, item, false);
+        }
+        partition.wake(partition.state.borrow().announce());
     }
 
     /// Applies one committed entry.
@@ -227,6 +260,7 @@ impl Applier {
                 self.events.wired().metadata_committed(committed);
             }
             EntryKind::Control | EntryKind::Empty | EntryKind::ConfChange => {}
+            EntryKind::Stub => self.apply_stub(group, &committed.payload),
             EntryKind::ExtentRef => bytes += self.apply_reference(committed),
         }
         self.extent_queues.state.entry_applied();

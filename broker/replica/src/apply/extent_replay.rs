@@ -23,7 +23,7 @@ use runtime::sync::{Notify, Semaphore};
 use runtime::task::{self, Class};
 
 use crate::apply::applier::Applier;
-use crate::apply::run_replay::{CONCURRENT_READS_MAX, RunReplay, RunsEnd};
+use crate::apply::run_replay::{CONCURRENT_READS_MAX, RecoveredRuns, RunReplay};
 use crate::extents::queue::ExtentQueues;
 use crate::flush::flusher::Flusher;
 use crate::format::extent_ref::ExtentRef;
@@ -41,7 +41,7 @@ pub struct UnreadableExtent(LogError);
 /// What a recovered Raft log refers to in one partition: both, if its group has lost voters.
 #[derive(Default)]
 struct Referenced {
-    runs_end: Option<RunsEnd>,
+    runs: RecoveredRuns,
     extents: Vec<ExtentRef>,
 }
 
@@ -81,10 +81,10 @@ pub struct ExtentReplay {
 impl ExtentReplay {
     /// Collects the references of a recovered group, and reads its runs.
     pub(crate) async fn collect(&self, group: &mut RecoveredGroup) -> Result<(), UnreadableExtent> {
-        let runs_ends = self.run_replay.load(group).await.map_err(UnreadableExtent)?;
+        let recovered = self.run_replay.load(group).await.map_err(UnreadableExtent)?;
         let mut references = self.state.references.borrow_mut();
-        for (id, end) in runs_ends {
-            references.entry((id, group.raft_group)).or_default().runs_end = Some(end);
+        for (id, runs) in recovered {
+            references.entry((id, group.raft_group)).or_default().runs = runs;
         }
         for (.., payload) in group.entries().filter(|(_, kind, _)| *kind == EntryKind::ExtentRef) {
             let reference = ExtentRef::decode(payload)
@@ -123,11 +123,9 @@ impl ExtentReplay {
             let state = partition.state.borrow();
             (state.group(), state.high_watermark())
         };
-        let Referenced { runs_end, extents: mut references } =
+        let Referenced { runs, extents: mut references } =
             replay.references.borrow_mut().remove(&(partition.id, group)).unwrap_or_default();
-        if let Some(runs_end) = runs_end {
-            runs_end.restore(partition, &self.extent_queues.state);
-        }
+        runs.restore(partition, &self.extent_queues.state);
         references.retain(|reference| reference.end_offset() > end);
         let Some(last) = references.last() else { return };
         partition.log.restore_extent(last.end(), last.end_offset());

@@ -64,7 +64,7 @@ impl HandoverStages {
     /// Whether an entry has an item of an arriving partition.
     pub(crate) fn blocks(&self, committed: &Committed) -> bool {
         !self.stages.borrow().is_empty()
-            && committed.kind == EntryKind::Inline
+            && matches!(committed.kind, EntryKind::Inline | EntryKind::Stub)
             && !Mutant::ArrivalNotAwaited.is_on()
             && entry::items(&committed.payload)
                 .any(|item| item.is_ok_and(|item| self.is_arriving(item.partition)))

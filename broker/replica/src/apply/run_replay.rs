@@ -6,8 +6,8 @@
 //! | its partition | the entry |
 //! |---|---|
 //! | is deleted, or in another group | becomes a barrier for that metadata, with which every replica skips the batches anyway |
-//! | is in this group | is dropped with all later ones, and fetched from the next leader |
-//! | the same, but no other replica is left | keeps its offsets, and reads of them fail |
+//! | is in this group | is dropped with all later ones, until a leader or a survey supplies it (`lost_run.rs`) |
+//! | the same, but no other replica is left | becomes a stub; below format version 13, a run with corrupt batches |
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -20,13 +20,12 @@ use bytes::Bytes;
 use context::ShardContext;
 use context::drives::{Drive, Drives};
 use futures_util::future::join_all;
-use local_store::log::{LogError, SegmentPosition, UncommittedExtents, read_extent};
-use metadata::{Image, PartitionId, RaftGroupId};
+use local_store::log::{LogError, LostRange, SegmentPosition, UncommittedExtents, read_extent};
+use metadata::{FormatVersion, Image, PartitionId, RaftGroupId};
 use raft_group::{EntryKind, RaftIndex, RecoveredGroup, Term};
 use runtime::Mutant;
 
 use crate::extents::state::ShardExtents;
-use crate::format::entry;
 use crate::format::run_ref::RunRef;
 use crate::partitions::partition::Partition;
 use crate::startup::recovered_logs::{RecoveredLog, RecoveredLogs, checkpointed_drive};
@@ -35,7 +34,7 @@ use crate::startup::recovered_logs::{RecoveredLog, RecoveredLogs, checkpointed_d
 pub(super) const CONCURRENT_READS_MAX: usize = 16;
 
 /// Where the last run of a partition ends.
-pub(super) struct RunsEnd {
+struct RunsEnd {
     position: SegmentPosition,
     offset: i64,
     term: Term,
@@ -52,17 +51,33 @@ impl RunsEnd {
             .map_or(UncommittedExtents { base_offset, leader_epoch }, |it| it.uncommitted);
         RunsEnd { position: extent.end(), offset: extent.end_offset(), term, uncommitted }
     }
+}
+
+/// The runs and stubs of one partition in a recovered Raft log.
+#[derive(Default)]
+pub(super) struct RecoveredRuns {
+    end: Option<RunsEnd>,
+    /// The batches of stubs and lost runs. The files may have their last copy after all.
+    lost: Vec<LostRange>,
+}
+
+impl RecoveredRuns {
+    fn add_lost(&mut self, run: &RunRef) {
+        self.lost.extend(run.extent.headers.iter().map(|(header, _)| LostRange::of(header)));
+    }
 
     /// Protects the runs of a partition that was just opened from truncation.
     pub fn restore(self, partition: &Partition, extents: &ShardExtents) {
-        partition.log.restore_replicated_extent(self.position, self.offset, self.uncommitted);
-        extents.terms.written(partition.state.borrow().group(), partition.id, self.term);
+        self.lost.into_iter().for_each(|range| partition.log.protect(range));
+        let Some(RunsEnd { position, offset, term, uncommitted }) = self.end else { return };
+        partition.log.restore_replicated_extent(position, offset, uncommitted);
+        extents.terms.written(partition.state.borrow().group(), partition.id, term);
     }
 }
 
 /// Why a run could not be read back.
 #[derive(Debug, thiserror::Error)]
-enum Loss {
+pub(super) enum Loss {
     #[error(transparent)]
     Unreadable(LogError),
     #[error("no valid batch at offset {offset}")]
@@ -70,7 +85,7 @@ enum Loss {
 }
 
 /// A run that could not be read back.
-struct LostRun {
+struct UnreadRun {
     index: RaftIndex,
     partition: PartitionId,
     payload: Bytes,
@@ -81,7 +96,7 @@ struct LostRun {
 /// What the replay has found, until the groups are started.
 #[derive(Default)]
 pub(crate) struct RunReplayState {
-    lost: RefCell<BTreeMap<RaftGroupId, Vec<LostRun>>>,
+    lost: RefCell<BTreeMap<RaftGroupId, Vec<UnreadRun>>>,
 }
 
 /// Recovers the runs that the WAL refers to.
@@ -92,16 +107,20 @@ pub(crate) struct RunReplay {
 }
 
 impl RunReplay {
-    /// Resolves the references of a recovered group, except those to lost runs. Returns where the
-    /// runs of each partition end.
+    /// Resolves the references of a recovered group, except those to lost runs. Returns what the
+    /// files of each partition may hold for it.
     ///
     /// # Errors
     /// No other replica is left, and a file cannot be read. Its records may be intact.
     pub(super) async fn load(
         &self,
         group: &mut RecoveredGroup,
-    ) -> Result<BTreeMap<PartitionId, RunsEnd>, LogError> {
-        let mut ends = BTreeMap::new();
+    ) -> Result<BTreeMap<PartitionId, RecoveredRuns>, LogError> {
+        let mut runs = BTreeMap::<PartitionId, RecoveredRuns>::new();
+        for (.., stub) in group.entries().filter(|(_, kind, _)| *kind == EntryKind::Stub) {
+            let stub = RunRef::stored(stub);
+            runs.entry(stub.extent.partition).or_default().add_lost(&stub);
+        }
         let references = references(group);
         let drives = drives_of(&references, &self.shard.node.drives, &self.recovered.logs.borrow());
         for together in references.chunks(CONCURRENT_READS_MAX) {
@@ -109,8 +128,8 @@ impl RunReplay {
             for ((index, term, reference), read) in together.iter().zip(join_all(reads).await) {
                 let (index, partition, (payload, loss)) =
                     (*index, reference.extent.partition, read);
-                let end = RunsEnd::after(ends.get(&partition), *term, reference);
-                ends.insert(partition, end);
+                let own = runs.entry(partition).or_default();
+                own.end = Some(RunsEnd::after(own.end.as_ref(), *term, reference));
                 let cause = match loss {
                     None => {
                         group.resolve(index, EntryKind::Inline, payload);
@@ -119,12 +138,13 @@ impl RunReplay {
                     Some(Loss::Unreadable(error)) if self.is_alone() => return Err(error),
                     Some(loss) => loss.to_string(),
                 };
+                own.add_lost(reference);
                 let dir = drives[&partition].path.join(&reference.dir_name);
-                let lost = LostRun { index, partition, payload, dir, cause };
+                let lost = UnreadRun { index, partition, payload, dir, cause };
                 self.state.lost.borrow_mut().entry(group.raft_group).or_default().push(lost);
             }
         }
-        Ok(ends)
+        Ok(runs)
     }
 
     fn is_alone(&self) -> bool {
@@ -132,32 +152,44 @@ impl RunReplay {
     }
 
     /// Decides about the lost runs of a group that is about to start with `image`. Returns whether
-    /// it keeps any, which it does only if no other replica is left.
+    /// it keeps any with corrupt batches.
     pub fn settle_lost(&self, group: &mut RecoveredGroup, image: &Image) -> bool {
         let id = group.raft_group;
         let mut keeps_any = false;
+        let mut first_dropped = None;
+        let stubs = BTreeMap::from_iter(group.references().map(|(at, _, to)| (at, to.clone())));
         for lost in self.state.lost.borrow_mut().remove(&id).unwrap_or_default() {
-            let LostRun { index, partition, payload, dir, cause } = lost;
+            let UnreadRun { index, partition, payload, dir, cause } = lost;
             let dir = dir.display();
-            let is_gone = image.placement_by_id(partition).is_none_or(|it| it.group != id);
-            if is_gone && !Mutant::DeletedExtentAwaited.is_on() {
-                let barrier = Bytes::copy_from_slice(&image.index.to_le_bytes());
+            if let Some(barrier) = barrier_for(partition, id, image) {
                 group.resolve(index, EntryKind::Control, barrier);
             } else if self.is_alone() || Mutant::LostExtentApplied.is_on() {
                 tracing::error!(%dir, cause, "batches are lost; reads of them fail with CORRUPT_MESSAGE");
-                group.resolve(index, EntryKind::Inline, payload);
-                keeps_any = true;
-            } else {
+                if self.is_alone() && image.format_version() >= FormatVersion::V13 {
+                    group.resolve(index, EntryKind::Stub, stubs[&index].clone());
+                } else {
+                    group.resolve(index, EntryKind::Inline, payload);
+                    keeps_any = true;
+                }
+            } else if first_dropped.is_none() {
                 tracing::warn!(
                     %dir, cause, raft_group = %id, %index,
-                    "recent batches are not in their segment; this replica waits for a leader that has them"
+                    "recent batches are not in their segment; fetching them from another replica"
                 );
-                group.lose_entries_from(index);
-                break;
+                first_dropped = Some(index);
             }
+        }
+        if let Some(index) = first_dropped {
+            group.lose_entries_from(index);
         }
         keeps_any
     }
+}
+
+/// The payload that replaces a lost run, if its partition has left the group.
+pub(super) fn barrier_for(id: PartitionId, group: RaftGroupId, image: &Image) -> Option<Bytes> {
+    (image.group_of(id) != Some(group) && !Mutant::DeletedExtentAwaited.is_on())
+        .then(|| Bytes::copy_from_slice(&image.index.to_le_bytes()))
 }
 
 /// Describes the runs of a recovered group that the drives have lost, one per partition.
@@ -178,11 +210,7 @@ pub async fn describe_lost_runs(
 }
 
 fn references(group: &RecoveredGroup) -> Vec<(RaftIndex, Term, RunRef)> {
-    let decode = |(index, term, payload): (_, _, &Bytes)| match RunRef::decode(payload) {
-        Ok(reference) => (index, term, reference),
-        Err(error) => panic!("{error}: written by another version?"),
-    };
-    group.references().map(decode).collect()
+    group.references().map(|(index, term, to)| (index, term, RunRef::stored(to))).collect()
 }
 
 /// The drive of each partition that has a run.
@@ -199,7 +227,7 @@ fn drives_of(
 }
 
 /// The payload of a run, and why it is lost if it is. A lost batch gets its header and no records.
-async fn read(drive: &Drive, reference: &RunRef) -> (Bytes, Option<Loss>) {
+pub(super) async fn read(drive: &Drive, reference: &RunRef) -> (Bytes, Option<Loss>) {
     let (dir, extent) = (drive.path.join(&reference.dir_name), &reference.extent);
     // A failed drive may hang, and the path of a retired one may lead to its replacement.
     let read = match drive.is_online() {
@@ -211,11 +239,11 @@ async fn read(drive: &Drive, reference: &RunRef) -> (Bytes, Option<Loss>) {
         Ok(found) => (found, None),
         Err(error) => (Bytes::new(), Some(Loss::Unreadable(error))),
     };
-    let mut payload = Vec::with_capacity(entry::ITEM_HEADER_BYTES + extent.bytes());
-    payload.extend_from_slice(&entry::run_header(extent.partition, extent.bytes()));
-    for (header, batch, is_intact) in extent.batches(found) {
-        loss = loss.or((!is_intact).then_some(Loss::Corrupt { offset: header.base_offset }));
-        payload.extend_from_slice(&batch);
-    }
-    (payload.into(), loss)
+    let payload = reference.run_of(extent.batches(found).map(|(header, batch, is_intact)| {
+        if !is_intact {
+            loss.get_or_insert(Loss::Corrupt { offset: header.base_offset });
+        }
+        batch
+    }));
+    (payload, loss)
 }

@@ -1,7 +1,8 @@
 //! Applies, for an unclean election, the batches that a Raft log holds beyond its commit index.
 //!
 //! Lives on: the shard that owns the partition. A follower learns of a commit after the producer
-//! does, so those batches may have been acknowledged.
+//! does, so those batches may have been acknowledged. So may those of a dropped tail, whose lost runs
+//! are applied like stubs.
 //!
 //! Invariant: batches are applied only while the group is frozen on this node. Its log then cannot
 //! change, also across restarts, so a later attempt finds the same batches and a replay meets none
@@ -13,12 +14,13 @@ use std::rc::Rc;
 use bytes::Bytes;
 use context::Images;
 use local_store::log::LeaderEpochs;
-use metadata::{PartitionId, RaftGroupId};
+use metadata::{FormatVersion, PartitionId, RaftGroupId};
 use raft_group::{EpochBase, Leadership};
 use record::BatchHeader;
 use runtime::Mutant;
 
 use crate::apply::applier::Applier;
+use crate::apply::lost_run::uncommitted_payloads;
 use crate::extents::follower::Follower;
 use crate::extents::queue::ExtentQueues;
 use crate::format::entry::{self, ItemKind, Run};
@@ -44,7 +46,16 @@ impl Salvager {
     /// For each partition of a group, the batches in its Raft log that continue it after its high
     /// watermark. Changes nothing.
     pub fn uncommitted(&self, group: RaftGroupId) -> BTreeMap<PartitionId, Vec<Bytes>> {
-        self.continuing_batches(group, &self.raft.uncommitted_payloads(group))
+        self.continuing_batches(group, &self.payloads(group))
+    }
+
+    /// Without blank batches, a partition ends before its first lost run.
+    fn payloads(&self, group: RaftGroupId) -> Vec<Bytes> {
+        if Mutant::SalvageSkipsDroppedTail.is_on() && self.raft.first_dropped(group).is_some() {
+            return Vec::new();
+        }
+        let with_blanks = self.images.current().format_version() >= FormatVersion::V13;
+        uncommitted_payloads(&self.raft, group, with_blanks)
     }
 
     fn continuing_batches(
@@ -103,7 +114,7 @@ impl Salvager {
         let mut batches = BTreeMap::new();
         let mut runs: BTreeMap<PartitionId, Vec<Run>> = BTreeMap::new();
         for group in groups.into_iter().filter(|_| !Mutant::UncommittedNotSalvaged.is_on()) {
-            let payloads = self.raft.uncommitted_payloads(group);
+            let payloads = self.payloads(group);
             batches.append(&mut self.continuing_batches(group, &payloads));
             for run in payloads.iter().filter_map(Run::of) {
                 runs.entry(run.partition).or_default().push(run);

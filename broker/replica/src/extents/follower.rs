@@ -17,7 +17,8 @@ use context::LogRateLimiter;
 use futures_util::future::join_all;
 use metadata::{METADATA_GROUP, PartitionId, RaftGroupId};
 use raft_group::{
-    Message, RaftIndex, StepError, StoredPayload, Term, inline_payloads, is_append, split_append,
+    EntryKind, Message, RaftIndex, StepError, StoredPayload, Term, inline_payloads, is_append,
+    kind_of, split_append,
 };
 use runtime::fs::AlignedBuf;
 use runtime::sync::Semaphore;
@@ -27,7 +28,7 @@ use runtime::time::{Instant, timeout};
 use crate::extents::buffer::ExtentBuffer;
 use crate::extents::queue::ExtentQueues;
 use crate::format::entry::Run;
-use crate::format::run_ref::RunRef;
+use crate::format::run_ref::{RunRef, stub_bytes};
 use crate::handles::raft::Raft;
 use crate::partitions::partition::Partition;
 use crate::partitions::table::Partitions;
@@ -89,6 +90,10 @@ impl Follower {
     /// # Errors
     /// Those of [`Raft::step`], for a message that does not wait.
     pub fn step(self: &Rc<Self>, group: RaftGroupId, message: Message) -> Result<(), StepError> {
+        let mut stubs = message.entries.iter().filter(|it| kind_of(it) == Some(EntryKind::Stub));
+        if stubs.any(|stub| group == METADATA_GROUP || stub_bytes(&stub.data).is_none()) {
+            return Err(StepError::Malformed { raft_group: group, reason: "invalid stub" });
+        }
         let mut waiting = self.state.waiting.borrow_mut();
         let has_run = || inline_payloads(&message).any(|payload| Run::of(payload).is_some());
         let has_task = waiting.contains_key(&group);

@@ -38,6 +38,8 @@ mod link;
 mod liveness;
 mod lost_indexes;
 mod lost_marker;
+#[cfg(test)]
+mod lost_records;
 mod lost_replicas;
 mod lost_runs;
 #[cfg(test)]

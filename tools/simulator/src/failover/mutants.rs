@@ -14,6 +14,16 @@ pub const CAUGHT: &[Mutant] = &[
     Mutant::RunsWhileVoterDown,
     Mutant::SyncErrorNotShared,
     Mutant::UnwrittenIndexClaimed,
+    Mutant::LostReportedAsAbsent,
+    Mutant::LostRunBlamesNetwork,
+    Mutant::MinorityRunBecomesStub,
+    Mutant::ReopenDropsUnappliedRun,
+    Mutant::RestoredRunNotWritten,
+    Mutant::SalvageSkipsDroppedTail,
+    Mutant::StubSentBeforeV13,
+    Mutant::StubSkipsProducerState,
+    Mutant::StubWithoutAllVoters,
+    Mutant::SurveySkipsSegments,
 ];
 
 /// Checks that `scenario` fails under `mutant`, with a message that contains `failure`.
