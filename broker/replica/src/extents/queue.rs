@@ -114,8 +114,8 @@ impl ExtentQueues {
             _ => return false,
         };
         // An older release looks for every extent on the first drive.
-        let suits_drives = !self.shard.node.drives.is_several()
-            || (image.format_version() >= FormatVersion::V13 && image.voters(group).len() > 1);
+        let suits_drives =
+            !self.shard.node.drives.is_several() || image.format_version() >= FormatVersion::V13;
         image.format_version() >= format
             && self.shard.node.config.extent_bytes_min.is_some()
             && suits_drives
