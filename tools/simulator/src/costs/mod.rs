@@ -7,4 +7,5 @@ mod fetches;
 mod hosts;
 mod large_host;
 mod node;
+mod several_drives;
 mod syncs;
