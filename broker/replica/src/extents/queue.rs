@@ -136,16 +136,15 @@ impl ExtentQueues {
         if !is_eligible {
             return false;
         }
-        if self.shard.node.drives.is_several() {
-            if self.has_offline_voter(state.group()) && !Mutant::RunsWhileVoterDown.is_on() {
-                return false;
-            }
-            if !partition.extents.is_drive_checkpointed.get()
-                && !Mutant::ExtentBeforeDriveCheckpoint.is_on()
-            {
-                self.state.awaits_checkpoint.set(true);
-                return false;
-            }
+        if self.shard.node.drives.is_several()
+            && self.has_offline_voter(state.group())
+            && !Mutant::RunsWhileVoterDown.is_on()
+        {
+            return false;
+        }
+        if self.drive_awaits_checkpoint(partition) {
+            self.state.awaits_checkpoint.set(true);
+            return false;
         }
         let log = &partition.log;
         // Small segments would cause a checkpoint after every flush.
@@ -155,6 +154,13 @@ impl ExtentQueues {
             self.state.awaits_checkpoint.set(true);
         }
         log.accepts_extents()
+    }
+
+    /// Whether a restart might look for the partition's extents on another drive.
+    fn drive_awaits_checkpoint(&self, partition: &Partition) -> bool {
+        self.shard.node.drives.is_several()
+            && !partition.extents.is_drive_checkpointed.get()
+            && !Mutant::ExtentBeforeDriveCheckpoint.is_on()
     }
 
     /// Whether this shard leads `group`, and another voter is fenced or does not respond. A run that
@@ -195,8 +201,9 @@ impl ExtentQueues {
         let slabs = &self.state.slabs;
         let buffer =
             ExtentBuffer::new(&mut slabs.borrow_mut(), partition.id, position, bytes, fill);
-        let written =
-            partition.log.write_extent(&earlier, buffer.extent(), |at| refer(at, &buffer));
+        // The write may wait for the log's lock while a relocation switches the drive.
+        let refer = |at| !self.drive_awaits_checkpoint(partition) && refer(at, &buffer);
+        let written = partition.log.write_extent(&earlier, buffer.extent(), refer);
         written.await.unwrap_or_else(|error| {
             // A lasting failure also fails the flush, which handles it.
             tracing::debug!(%error, "failed to write an extent; its batches go into the WAL");

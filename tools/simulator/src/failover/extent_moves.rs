@@ -235,3 +235,29 @@ fn a_relocation_takes_an_uncommitted_run_along_and_needs_no_majority() {
     relocate_without_a_majority();
     assert_caught(Mutant::RelocationDropsExtents, LOST, relocate_without_a_majority);
 }
+
+/// A batch waits for the last pass of a move, and the power fails before the next checkpoint.
+fn write_during_the_switch() {
+    on_cluster(1, TWO_DRIVES, async |trio| {
+        let at = ("bulk", 0);
+        create_on(&trio, at.0, 1, "standard", &[0, 1, 2]).await;
+        trio.write_extent(0, at).await;
+        sleep(Duration::from_secs(1)).await;
+        trio.set_disk(0, |disk| disk.sync = Duration::from_millis(10)..Duration::from_millis(11));
+        trio.request_other_drive(0, at).await;
+        until("the copy is renamed", || trio.drives_with(0, at).len() == 2).await;
+        trio.set_disk(0, |disk| disk.hung = Some("/checkpoint"));
+        trio.write(at).await;
+        // The followers may have committed it before the leader's WAL has it.
+        sleep(Duration::from_millis(50)).await;
+        assert_eq!(trio.drives_with(0, at).len(), 2, "no checkpoint has ended the move");
+        trio.set_disk(0, |disk| disk.hung = None);
+        trio.cut_power_and_check(0).await;
+    });
+}
+
+#[test]
+fn a_write_that_waits_for_a_relocation_leaves_no_reference_to_the_new_drive() {
+    write_during_the_switch();
+    assert_caught(Mutant::ExtentBeforeDriveCheckpoint, LOST, write_during_the_switch);
+}
