@@ -189,8 +189,7 @@ impl LogOpener {
             state.lead(placement.leader_epoch);
         }
         self.protect_surplus(&log, placement, log_state.end_offset);
-        let partition = self.new_partition(state, log, self.images.current().index);
-        partition.drive.replace(drive);
+        let partition = self.new_partition(state, log, drive, self.images.current().index);
         if let Some(offline) = &offline {
             let spill_drive = drives.find(extra.drives.and_then(|it| it.spill));
             self.spills.resume(&partition, offline, log_state, spill_drive);
@@ -236,6 +235,7 @@ impl LogOpener {
         &self,
         state: PartitionState,
         log: Rc<Log>,
+        drive: DriveLease,
         created_at: u64,
     ) -> Rc<Partition> {
         let (id, state) = (state.id(), Tracked::new(state));
@@ -244,10 +244,8 @@ impl LogOpener {
         if !Mutant::CheckpointMissesLogChanges.is_on() {
             log.track_changes(&mark);
         }
-        let drives = &self.shard.node.drives;
-        let drive = drives.holding(&log.dir()).unwrap_or_else(|| drives.find(None));
         let partition = Rc::new(Partition {
-            drive: RefCell::new(DriveLease::new(drive)),
+            drive: RefCell::new(drive),
             id,
             traffic: self.traffic.of(id.topic),
             state,

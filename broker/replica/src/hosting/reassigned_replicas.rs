@@ -20,6 +20,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bytes::Bytes;
+use context::drives::DriveLease;
 use context::{Images, Router, ShardContext, Sharded};
 use futures_util::future::join_all;
 use local_store::log::{
@@ -314,7 +315,8 @@ impl ReassignedReplicas {
         let log_config = partition.log.config();
         let log = Log::open(&self.log_store, dir, partition.id.topic.0, log_config, log_state);
         let state = partition.state.borrow().reset_to(start);
-        let replacement = self.logs.new_partition(state, log, partition.created_at.get());
+        let drive = DriveLease::new(partition.drive());
+        let replacement = self.logs.new_partition(state, log, drive, partition.created_at.get());
         replacement.files.set_resetting(true);
         replacement
     }
