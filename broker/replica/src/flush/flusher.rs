@@ -29,10 +29,10 @@ use crate::spill::spills::Spills;
 /// of 1 MiB cost 7% of the throughput (benchmark scenario 4).
 const WRITE_BYTES_MAX: usize = 4 << 20;
 const WRITE_BATCHES_MAX: usize = 4096;
-/// The most partitions that are written concurrently, and the limit on their combined bytes.
+/// The most partitions of a drive that are written concurrently, and the limit on their bytes.
 const CONCURRENT_WRITES_MAX: usize = 32;
 const CONCURRENT_BYTES_MAX: usize = 256 << 10;
-/// The most logs that are synced concurrently.
+/// The most logs of a drive that are synced concurrently.
 const CONCURRENT_SYNCS_MAX: usize = 32;
 
 /// How many leading partitions (at least one) have so little to flush that they are written
@@ -77,22 +77,32 @@ impl Flusher {
                 backfill_spills(lock, &self.spills).await?;
                 let logs = self.backlog.dirty_logs();
                 self.log_store.make_dirs(&logs).await?;
-                let mut work = FlushInProgress::take(&self.backlog);
-                let ends = self.flush_all_extents(lock, work.left.make_contiguous()).await?;
-                while !work.left.is_empty() {
-                    let left = work.left.make_contiguous();
-                    let together = &left[..concurrent_flush_count(left)];
-                    let moved =
-                        together.iter().map(|p| self.flush_partition(lock, p, ends.get(&p.id)));
-                    let moved = join_all(moved).await;
-                    work.done(moved)?;
-                }
+                let work = FlushInProgress::take(&self.backlog);
+                let drives = work.split_by_drive().map(|work| self.flush_drive(lock, work));
+                join_all(drives).await.into_iter().collect::<Result<(), _>>()?;
             }
             self.backlog.flushed(&applied, pinned);
             let node = &self.shard.node;
             self.state.evict_to(&self.tail, node.memory.flushed_cache_bytes_max(&node.config));
             Ok(applied)
         }))
+    }
+
+    /// Flushes the partitions of one drive.
+    async fn flush_drive(
+        &self,
+        lock: &MaintenanceLock,
+        mut work: FlushInProgress<'_>,
+    ) -> Result<(), LogError> {
+        let ends = self.flush_all_extents(lock, work.left.make_contiguous()).await?;
+        while !work.left.is_empty() {
+            let left = work.left.make_contiguous();
+            let together = &left[..concurrent_flush_count(left)];
+            let moved = together.iter().map(|p| self.flush_partition(lock, p, ends.get(&p.id)));
+            let moved = join_all(moved).await;
+            work.done(moved)?;
+        }
+        Ok(())
     }
 
     /// Takes the maintenance lock and flushes the pending batches.

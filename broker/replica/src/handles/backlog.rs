@@ -240,6 +240,17 @@ impl<'a> FlushInProgress<'a> {
         FlushInProgress { backlog, left: left.into() }
     }
 
+    /// One flush for each drive that has some of the partitions.
+    pub fn split_by_drive(mut self) -> impl Iterator<Item = FlushInProgress<'a>> {
+        let (backlog, mut drives) = (self.backlog, BTreeMap::new());
+        for partition in self.left.drain(..) {
+            let empty = || FlushInProgress { backlog, left: VecDeque::new() };
+            let drive = partition.drive.borrow().id;
+            drives.entry(drive).or_insert_with(empty).left.push_back(partition);
+        }
+        drives.into_values()
+    }
+
     /// Takes the results for the first remaining partitions, and marks those that failed as dirty.
     pub fn done(&mut self, results: Vec<Result<(), LogError>>) -> Result<(), LogError> {
         let mut result = Ok(());

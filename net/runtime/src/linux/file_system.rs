@@ -6,31 +6,43 @@
 
 use std::io;
 use std::os::fd::{AsRawFd, OwnedFd};
+use std::os::unix::fs::MetadataExt;
 use std::path::Path;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, PoisonError};
 
 use super::blocking;
 
 pub struct FileSystem {
+    /// The directory's device and inode, which are not reused while it is open.
+    id: (u64, u64),
     dir: Arc<OwnedFd>,
+    /// The error number of a failed call, whose caller may have been cancelled. Locked during a call.
+    failure: Arc<Mutex<Option<i32>>>,
 }
 
 impl FileSystem {
     pub async fn open(dir: &Path) -> io::Result<Option<FileSystem>> {
         let dir = dir.to_owned();
-        let dir: OwnedFd = blocking::run(move || std::fs::File::open(dir)).await?.into();
+        let open = move || std::fs::File::open(dir).and_then(|dir| Ok((dir.metadata()?, dir)));
+        let (stat, dir) = blocking::run(open).await?;
+        let (id, dir) = ((stat.dev(), stat.ino()), Arc::new(OwnedFd::from(dir)));
         let dependable = kernel_reports_errors() && is_dependable(&dir)?;
-        Ok(dependable.then(|| FileSystem { dir: Arc::new(dir) }))
+        Ok(dependable.then(|| FileSystem { id, dir, failure: Arc::default() }))
+    }
+
+    pub fn is_same(&self, other: &FileSystem) -> bool {
+        self.id == other.id
     }
 
     pub async fn sync(&self) -> io::Result<()> {
-        let dir = Arc::clone(&self.dir);
+        let (dir, failure) = (Arc::clone(&self.dir), Arc::clone(&self.failure));
         blocking::run_on_new_thread(move || {
+            let mut failure = failure.lock().unwrap_or_else(PoisonError::into_inner);
             // SAFETY: the descriptor is open.
-            match unsafe { libc::syncfs(dir.as_raw_fd()) } {
-                0 => Ok(()),
-                _ => Err(io::Error::last_os_error()),
+            if unsafe { libc::syncfs(dir.as_raw_fd()) } != 0 {
+                *failure = io::Error::last_os_error().raw_os_error();
             }
+            failure.map_or(Ok(()), |code| Err(io::Error::from_raw_os_error(code)))
         })
         .await
     }

@@ -3,7 +3,7 @@
 //! Each file or directory sync costs a device flush, and a log needs up to six. With thousands of
 //! dirty logs that takes minutes, so everything is written first and one `syncfs` does the rest.
 //! Runs on the shard that owns the logs; the caller (the segment flush task, or shutdown) runs one
-//! such sync at a time.
+//! such sync at a time. Drives are synced concurrently, and shards share the `syncfs` of a drive.
 //!
 //! The checkpoint is stored only after [`LogStore::sync_all`] returns, and the WAL is released only
 //! after that. These rules make every crash point safe:
@@ -35,7 +35,7 @@ use super::volumes::{Volume, VolumeLogs};
 /// The number of dirty logs from which `syncfs` is used. Syncing fewer logs individually takes
 /// under a second, and does not wait for other programs' writes to the same file system.
 pub const SYNCFS_LOGS_MIN: usize = 256;
-/// The number of logs processed concurrently. They wait for the device, not for this shard.
+/// The number of logs processed concurrently on one drive. They wait for the device.
 pub(super) const CONCURRENT_LOGS_MAX: usize = 32;
 
 /// The state in which a sync leaves the logs.
@@ -65,32 +65,41 @@ impl LogStore {
         leave: Leave,
     ) -> LocalBoxFuture<'a, Result<Vec<Result<LogState, LogError>>, LogError>> {
         Box::pin(async move {
-            let closes = leave == Leave::Closed;
-            let needs_work = |log: &&Rc<Log>| log.needs_sync() || (closes && log.needs_closing());
+            let groups = self.by_volume(logs);
+            let synced = groups.iter().map(|group| self.sync_volume(group, leave == Leave::Closed));
+            let synced = join_all(synced).await;
             let mut results = Vec::with_capacity(logs.len());
-            for VolumeLogs { volume, logs, positions } in self.by_volume(logs) {
-                let is_many = logs.iter().filter(needs_work).count() >= self.syncfs_logs_min;
-                let synced = match &volume {
-                    Some(volume) if volume.check().is_err() => volume.check().map(|()| Vec::new()),
-                    Some(volume) if is_many => Self::sync_together(volume, &logs, closes).await,
-                    _ if closes => Ok(run_concurrently(&logs, Log::close).await),
-                    _ => Ok(run_concurrently(&logs, Log::sync).await),
-                };
-                let synced = match synced {
-                    Err(error) if self.has_several_drives.get() => {
-                        let result = |log: &Rc<Log>| match log.needs_sync() {
-                            true => Err(error.clone()),
-                            false => log.dir.check().map(|()| log.synced_state()),
-                        };
-                        logs.iter().map(result).collect()
-                    }
-                    synced => synced?,
-                };
-                results.extend(positions.into_iter().zip(synced));
+            for (group, synced) in groups.into_iter().zip(synced) {
+                results.extend(group.positions.into_iter().zip(synced?));
             }
             results.sort_by_key(|(position, _)| *position);
             Ok(results.into_iter().map(|(_, result)| result).collect())
         })
+    }
+
+    async fn sync_volume(
+        &self,
+        VolumeLogs { volume, logs, .. }: &VolumeLogs,
+        closes: bool,
+    ) -> Result<Vec<Result<LogState, LogError>>, LogError> {
+        let needs_work = |log: &&Rc<Log>| log.needs_sync() || (closes && log.needs_closing());
+        let is_many = logs.iter().filter(needs_work).count() >= self.syncfs_logs_min;
+        let synced = match volume {
+            Some(volume) if volume.check().is_err() => volume.check().map(|()| Vec::new()),
+            Some(volume) if is_many => Self::sync_together(volume, logs, closes).await,
+            _ if closes => Ok(run_concurrently(logs, Log::close).await),
+            _ => Ok(run_concurrently(logs, Log::sync).await),
+        };
+        match synced {
+            Err(error) if self.has_several_drives.get() => {
+                let result = |log: &Rc<Log>| match log.needs_sync() {
+                    true => Err(error.clone()),
+                    false => log.dir.check().map(|()| log.synced_state()),
+                };
+                Ok(logs.iter().map(result).collect())
+            }
+            synced => synced,
+        }
     }
 
     async fn sync_together(
@@ -133,21 +142,17 @@ impl LogStore {
     /// created is skipped: the log's first append reports the error.
     pub async fn make_dirs(&self, logs: &[Rc<Log>]) -> Result<(), LogError> {
         let new: Vec<Rc<Log>> = logs.iter().filter(|log| is_new(log)).cloned().collect();
-        for VolumeLogs { volume, logs, .. } in self.by_volume(&new) {
-            if let Some(volume) = volume.filter(|_| logs.len() >= self.syncfs_logs_min)
-                && let Err(error) = Self::make_dirs_on(&volume, logs).await
-                // With several drives, the next sync reports the error for that drive's logs.
-                && !self.has_several_drives.get()
-            {
-                return Err(error);
-            }
-        }
-        Ok(())
+        let groups = self.by_volume(&new);
+        let many = groups.iter().filter(|group| group.logs.len() >= self.syncfs_logs_min);
+        let made = many.filter_map(|it| Some(Self::make_dirs_on(it.volume.as_ref()?, &it.logs)));
+        let made = join_all(made).await;
+        // With several drives, the next sync reports the error for that drive's logs.
+        if self.has_several_drives.get() { Ok(()) } else { made.into_iter().collect() }
     }
 
-    async fn make_dirs_on(volume: &Volume, new: Vec<Rc<Log>>) -> Result<(), LogError> {
+    async fn make_dirs_on(volume: &Volume, new: &[Rc<Log>]) -> Result<(), LogError> {
         volume.check()?;
-        let begun = run_concurrently(&new, |log| {
+        let begun = run_concurrently(new, |log| {
             Box::pin(async move {
                 let _permit = log.lock().await?;
                 log.dir.begin_creation().await
@@ -155,7 +160,7 @@ impl LogStore {
         });
         let begun = begun.await;
         let made = begun.into_iter().zip(new).filter(|(begun, _)| matches!(begun, Ok(true)));
-        let made: Vec<Rc<Log>> = made.map(|(_, log)| log).collect();
+        let made: Vec<Rc<Log>> = made.map(|(_, log)| log.clone()).collect();
         if made.is_empty() {
             return Ok(());
         }
