@@ -236,6 +236,8 @@ shard_metrics! {
         remote_uploaded_segments,
         /// Bytes of segments whose upload to the object store was committed.
         remote_uploaded_bytes,
+        /// Uploaded segments that were released before their local retention, for a nearly full drive.
+        remote_released_early_segments,
         /// Bytes read from the object store.
         remote_read_bytes,
         /// Expired segments and orphans deleted from the object store.

@@ -29,6 +29,7 @@
 //! | `reindex.rs` | rebuilds an index whose object is missing or corrupt |
 //! | `collect.rs`, `duplicate.rs` | delete expired segments and orphans from the bucket |
 //! | `release.rs` | gives up local copies, and repeats uploads that the store has lost |
+//! | `low_space.rs`, `headroom.rs` | request early releases for a drive that is nearly full |
 //! | `audit.rs` | finds lost parts by their sizes in a listing |
 //! | `findings.rs` | reports unknown and missing segments |
 //! | `store.rs`, `bucket.rs` | requests to the store, with their metrics and log lines |
@@ -48,9 +49,11 @@ mod changes;
 mod collect;
 mod duplicate;
 mod findings;
+mod headroom;
 mod limits;
 mod loader;
 mod lookup;
+mod low_space;
 mod object_writer;
 mod peer_copy;
 mod read;

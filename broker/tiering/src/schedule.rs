@@ -15,6 +15,8 @@ use crate::state::{RemoteState, upload_start};
 /// The delay after a failed job doubles from the first value to the second.
 pub(crate) const BACKOFF_MIN: Duration = Duration::from_millis(500);
 pub(crate) const BACKOFF_MAX: Duration = Duration::from_secs(8);
+/// After a failed release, a drive that lacks space turns to other partitions for this long.
+pub(crate) const RELEASE_BACKOFF: Duration = Duration::from_secs(3);
 
 /// The tiered partitions of a shard.
 #[derive(Default)]
@@ -54,6 +56,15 @@ impl Schedule {
         });
     }
 
+    /// Lets a partition's job run next, if it is queued.
+    pub fn move_to_front(&self, id: PartitionId) {
+        let mut queue = self.queue.borrow_mut();
+        if let Some(at) = queue.iter().position(|queued| *queued == id) {
+            queue.remove(at);
+            queue.push_front(id);
+        }
+    }
+
     /// Permits uploads in this leader epoch.
     pub fn note_others_marked(&self, id: PartitionId, leader_epoch: i32) {
         self.update(id, |progress| progress.others_marked_in = Some(leader_epoch));
@@ -83,6 +94,9 @@ pub(crate) struct Progress {
     pub backoff: Duration,
     /// The local start that retention called for at the last check.
     pub release_to: Option<i64>,
+    /// The leader epoch in which a replica that lacks space has requested a local start, and that start.
+    pub requested_release: Option<(i32, i64)>,
+    pub release_failed_at: Option<Instant>,
     /// The mark of the last collection.
     pub collected: Option<Mark>,
     pub collect_at: Instant,
@@ -105,6 +119,8 @@ impl Progress {
             retry_at: now,
             backoff: BACKOFF_MIN,
             release_to: None,
+            requested_release: None,
+            release_failed_at: None,
             collected: None,
             collect_at: now,
             others_marked_in: None,
@@ -113,6 +129,19 @@ impl Progress {
             idle: (-1, now),
             backup: None,
         }
+    }
+
+    /// Records a request for the local start `to`, unless a release has just failed. Returns whether
+    /// it did.
+    pub fn request_release(&mut self, leader_epoch: i32, to: i64) -> bool {
+        if self.release_failed_at.is_some_and(|at| at.elapsed() < RELEASE_BACKOFF) {
+            self.requested_release = None;
+            return false;
+        }
+        self.requested_release = self.requested_release.max(Some((leader_epoch, to)));
+        // A store that rejects uploads may still be read.
+        self.retry_at = Instant::now();
+        true
     }
 
     /// A partition without records has no directory, unless another history has used the store.

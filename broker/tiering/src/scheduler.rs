@@ -16,6 +16,7 @@ use replica::{
     Backlog as FlushBacklog, Checkpointer, ColdLogs, LogStartProposer, Observers, OnlineLog,
     Partition, Partitions, ReplicaObserver, pause_between_passes,
 };
+use runtime::Mutant;
 use runtime::task::{self, Class};
 use runtime::time::{Instant, sleep, wall_clock_ms};
 
@@ -27,7 +28,7 @@ use crate::loader::Loader;
 use crate::release::Releaser;
 use crate::retention::{apply_retention, is_roll_due};
 use crate::schedule::{BACKOFF_MAX, BACKOFF_MIN, Mark, Progress, Schedule};
-use crate::state::{RemoteState, decode_remote_log, is_uploaded, upload_start};
+use crate::state::{RemoteState, decode_remote_log, is_uploaded, local_start, upload_start};
 use crate::store::Store;
 use crate::upload::Uploader;
 
@@ -182,6 +183,28 @@ impl Scheduler {
         }
     }
 
+    /// Has the next job release the local records before `to`, for a replica that lacks space.
+    /// Returns false if that is unlikely to succeed.
+    pub fn request_release(self: &Rc<Self>, id: PartitionId, to: i64) -> bool {
+        let Some(partition) = self.partitions.get(id) else { return false };
+        if to <= local_start(&partition) {
+            return true;
+        }
+        let epoch = partition.state().leader_epoch();
+        let may_release = partition.leads_in(epoch)
+            && partition.is_online()
+            && self.checkpointer.is_settled()
+            && self.store.locate(id).is_some();
+        let is_accepted = may_release
+            && self.schedule.update(id, |progress| progress.request_release(epoch, to))
+                == Some(true);
+        if is_accepted {
+            self.request_job(&partition, true);
+            self.schedule.move_to_front(id);
+        }
+        is_accepted
+    }
+
     /// Checks a tiered partition that this shard leads. Returns the bytes that await their upload.
     async fn check(self: &Rc<Self>, partition: &Rc<Partition>) -> Option<u64> {
         let backlog = self.backlog(partition).await?;
@@ -277,9 +300,8 @@ impl Scheduler {
                 .await;
         }
         let mut outcome = Outcome::Idle;
-        if let Some(Some(to)) = self.schedule.update(id, |progress| progress.release_to.take())
-            && self.releaser.release(partition, epoch, (&bucket, &dir), to).await.is_err()
-        {
+        let job = Job { partition, leader_epoch: epoch, bucket: &bucket, dir: &dir };
+        if !self.release(job).await {
             outcome = Outcome::Failed;
         }
         let mark = Mark::of(partition, &self.images.current());
@@ -292,7 +314,6 @@ impl Scheduler {
                 Err(_) => outcome = Outcome::Failed,
             }
         }
-        let job = Job { partition, leader_epoch: epoch, bucket: &bucket, dir: &dir };
         if !self.maintain_backup(job, mark).await {
             outcome = Outcome::Failed;
         }
@@ -314,6 +335,28 @@ impl Scheduler {
                 Outcome::Failed
             }
         }
+    }
+
+    /// Releases the segments that local retention or a lack of space calls for. Returns false after
+    /// a failure.
+    async fn release(&self, Job { partition, leader_epoch, bucket, dir }: Job<'_>) -> bool {
+        let take = |it: &mut Progress| (it.release_to.take(), it.requested_release.take());
+        let (expired, requested) = self.schedule.update(partition.id, take).unwrap_or_default();
+        let is_allowed = is_uploaded(partition, &self.images.current());
+        let requested = requested.filter(|it| is_allowed && it.0 == leader_epoch).map(|it| it.1);
+        let Some(to) = expired.max(requested) else { return true };
+        if requested.is_some() && Mutant::LowSpaceSkipsReadingBack.is_on() {
+            self.changes.commit_local_start(partition, leader_epoch, to).await;
+        }
+        let early_from = local_start(partition).max(expired.unwrap_or(0));
+        let released = self.releaser.release(partition, leader_epoch, (bucket, dir), to).await;
+        let (start, state) = (local_start(partition).min(to), partition.state());
+        let early = state.remote().into_iter().flat_map(|it| it.segments_from(early_from));
+        let early = early.take_while(|it| it.name.end_offset <= start);
+        self.shard.metrics.remote_released_early_segments.add(early.count() as u64);
+        let failed_at = released.is_err().then(Instant::now);
+        self.schedule.update(partition.id, |progress| progress.release_failed_at = failed_at);
+        released.is_ok()
     }
 
     /// Reads the generations of a backup after a collection, and deletes what is obsolete. Returns

@@ -17,6 +17,7 @@ use crate::findings::Findings;
 use crate::limits::{MemoryPlan, Throttle};
 use crate::loader::{Caches, Loader};
 use crate::lookup::TimestampSearch;
+use crate::low_space::{LowSpace, ReleaseLocal};
 use crate::peer_copy::RemoteLogCopier;
 use crate::read::RemoteReader;
 use crate::reindex::Reindexer;
@@ -35,6 +36,7 @@ pub struct TieringShard {
     pub catalog: Rc<CatalogWriter>,
     _reader: Rc<RemoteReader>,
     _copier: Rc<RemoteLogCopier>,
+    _low_space: Rc<LowSpace>,
 }
 
 impl TieringShard {
@@ -57,12 +59,17 @@ impl TieringShard {
             Rc::new(part!(RemoteLogCopier: images, partitions, peers, scheduler, downloader));
         copier.register_calls();
         observers.add(&scheduler);
+        let low_space = shard.router.register(part!(LowSpace:
+            shard, images, partitions, observers, checkpointer, peers, scheduler;
+            log_store: replicas.log_store.clone(), warnings: LogRateLimiter::default()));
+        observers.add(&low_space);
+        peers.register(&scheduler, ReleaseLocal::serve);
         replicas.cold_logs.set(Rc::downgrade(&scheduler) as _);
         replicas.cold_reader.set(Rc::downgrade(&reader) as _);
         remote_logs.set(Rc::downgrade(&copier) as _);
         let catalog =
             CatalogWriter::new(groups, checkpointer, &cluster.metadata_writer, peers, &scheduler);
-        TieringShard { catalog, _reader: reader, _copier: copier }
+        TieringShard { catalog, _reader: reader, _copier: copier, _low_space: low_space }
     }
 }
 

@@ -65,6 +65,17 @@ impl Reaper {
         self.queue.borrow().len()
     }
 
+    /// Removes the waiting files below `dir` at once. Unlike a truncation, that disturbs no reader.
+    pub async fn remove_below(&self, dir: &Path) {
+        let is_below = |(_, it): &(_, Deletion)| it.path.starts_with(dir);
+        let (below, others): (BTreeMap<_, _>, _) =
+            self.queue.take().into_iter().partition(is_below);
+        self.queue.replace(others);
+        for deletion in below.into_values() {
+            deletion.remove(&Cell::new(true)).await;
+        }
+    }
+
     fn add(&self, to_delete: Deletion, delay: Duration) {
         let number = self.number.replace(self.number.get() + 1);
         self.queue.borrow_mut().insert((Instant::now() + delay, number), to_delete);
@@ -90,14 +101,20 @@ async fn run(reaper: Weak<Reaper>, added: Rc<Notify>, is_urgent: Rc<Cell<bool>>)
         let Some(strong) = reaper.upgrade() else { return };
         let to_delete = strong.queue.borrow_mut().pop_first();
         drop(strong);
-        if let Some((_, Deletion { path, is_dir })) = to_delete {
-            let removed = match is_dir {
-                true => remove_dir(&path, &is_urgent).await,
-                false => remove_file(&path, &is_urgent).await,
-            };
-            if let Err(error) = removed {
-                tracing::warn!(path = %path.display(), %error, "failed to remove deleted file");
-            }
+        if let Some((_, deletion)) = to_delete {
+            deletion.remove(&is_urgent).await;
+        }
+    }
+}
+
+impl Deletion {
+    async fn remove(self, is_urgent: &Cell<bool>) {
+        let removed = match self.is_dir {
+            true => remove_dir(&self.path, is_urgent).await,
+            false => remove_file(&self.path, is_urgent).await,
+        };
+        if let Err(error) = removed {
+            tracing::warn!(path = %self.path.display(), %error, "failed to remove deleted file");
         }
     }
 }

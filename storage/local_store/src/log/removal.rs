@@ -61,6 +61,11 @@ impl LogStore {
         self.reaper.set_urgent(at_once);
     }
 
+    /// Removes the files of a data directory that wait for `file.delete.delay.ms`.
+    pub async fn remove_deleted_files(&self, data_dir: &Path) {
+        self.reaper.remove_below(data_dir).await;
+    }
+
     /// Supplies the proof that a topic was deleted. Without it, a directory of another topic that is
     /// in a new log's way is kept as a stray.
     pub fn know_deleted_topics(&self, is_deleted: impl Fn(TopicId) -> bool + 'static) {

@@ -7,6 +7,7 @@ pub mod backup;
 mod contents;
 mod damage;
 pub mod group_offsets;
+mod low_space;
 pub mod restore;
 mod rollback;
 mod site;

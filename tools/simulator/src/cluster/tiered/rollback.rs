@@ -1,5 +1,5 @@
-//! Scenario at the end of a run, on nodes of its own: the nodes or their store go back in time, or a
-//! clone starts beside a node. No object that may be the last copy of its records is lost.
+//! Scenario at the end of a run, on nodes of its own: the nodes or their store go back in time, a
+//! clone starts beside a node, or a drive fills. No last copy of a record is lost.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -17,7 +17,7 @@ use crate::cluster::features::Feature;
 const SETTLING_TIME: Duration = Duration::from_secs(20);
 /// With the longer one, a backup of a running node may still have the newest claim.
 const TASK_INTERVALS: [Duration; 2] = [Duration::from_secs(2), Duration::from_secs(600)];
-const KEEP_ALL: i64 = -2;
+pub const KEEP_ALL: i64 = -2;
 
 type Objects = BTreeMap<String, Bytes>;
 
@@ -32,14 +32,18 @@ pub async fn go_back_in_time(cluster: &Cluster) -> Result<(), String> {
     let site = |nodes, store| {
         Site::new(&cluster.world, nodes, store, TASK_INTERVALS[cluster.below(2) as usize])
     };
-    let (accident, store) = (cluster.below(3), Store::default());
+    let (accident, store) = (cluster.below(4), Store::default());
     // A clone of a cluster would need the addresses of the original.
     let original = site(if accident == 0 { 1 } else { 1 + 2 * cluster.below(2) as usize }, store);
     original.start();
     match accident {
         0 => start_a_clone(cluster, &original, &site(1, original.store.clone())).await,
         1 => put_the_nodes_back(cluster, &original).await,
-        _ => put_the_store_back(cluster, &original).await,
+        2 => put_the_store_back(cluster, &original).await,
+        _ => {
+            cluster.mark("a drive with uploaded segments became nearly full");
+            super::low_space::fill_a_drive(&original, cluster.below(3) as usize).await
+        }
     }
 }
 

@@ -22,7 +22,7 @@ use protocol::messages::{
 use protocol::{ApiRequest, ErrorCode};
 use record::BatchBuilder;
 use runtime::sim::{Backup, DiskFaults, NodeHandle, World};
-use runtime::time::{sleep, timeout};
+use runtime::time::{Instant, sleep, timeout};
 
 use super::store::Store;
 use crate::cluster::plan::{CLIENT_PORT, PEER_PORT};
@@ -40,7 +40,7 @@ pub type Written = BTreeMap<i64, Vec<u8>>;
 
 pub struct Site {
     world: World,
-    nodes: Vec<NodeHandle>,
+    pub nodes: Vec<NodeHandle>,
     contexts: RefCell<Vec<Arc<NodeContext>>>,
     pub store: Store,
     task_interval: Duration,
@@ -104,6 +104,11 @@ impl Site {
         for (node, backup) in self.nodes.iter().zip(backups) {
             node.with_disk(|disk| disk.restore("/", backup)).expect("the backup fits");
         }
+    }
+
+    /// Whether some node rejects produce for lack of space.
+    pub fn has_full_disk(&self) -> bool {
+        self.contexts.borrow().iter().any(|it| it.metrics.shards[0].disk_full.get() > 0)
     }
 
     /// Whether some node reports a problem of this kind.
@@ -185,8 +190,9 @@ impl Site {
     pub async fn write(&self, topic: &str, written: &mut Written) -> Result<(), String> {
         for _ in 0..10 + self.world.random_below(20) {
             let (mut batch, value) = (BatchBuilder::new(), self.world.random_below(u64::MAX));
+            let long_ago_ms = 1_000 + Instant::now().since_origin().as_millis() as i64;
             batch
-                .push(1_000, None, Some(format!("{value:<500}").as_bytes()), &[])
+                .push(long_ago_ms, None, Some(format!("{value:<500}").as_bytes()), &[])
                 .expect("it fits");
             let batch = bytes::Bytes::copy_from_slice(batch.finish().expect("it has a record"));
             let partition = PartitionProduceData::default().with_records(Some(batch.clone()));
