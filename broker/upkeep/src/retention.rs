@@ -247,10 +247,15 @@ impl Retention {
             }
         }
         self.producers.expire_producers(partition);
-        if waits || partition.log_summary().is_dirty {
-            self.backlog.schedule_checkpoint();
-        } else if let Err(error) = log.hibernate(&lock).await {
+        let needs_checkpoint = || waits || partition.log_summary().is_dirty;
+        if !needs_checkpoint()
+            && let Err(error) = log.hibernate(&lock).await
+        {
             tracing::debug!(partition = ?partition.id, %error, "an idle log keeps its files open");
+        }
+        // Hibernation writes the index entries that were only in memory.
+        if needs_checkpoint() {
+            self.backlog.schedule_checkpoint();
         }
         waits
     }

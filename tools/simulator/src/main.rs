@@ -43,6 +43,8 @@ mod seeds;
 mod session_driver;
 #[cfg(simulation)]
 mod shared;
+#[cfg(all(simulation, test))]
+mod syncs;
 #[cfg(simulation)]
 mod wire;
 

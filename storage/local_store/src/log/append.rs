@@ -5,6 +5,7 @@ use std::ops::Range;
 use bytes::Bytes;
 use futures_util::future::LocalBoxFuture;
 use record::{BatchHeader, BatchView};
+use runtime::Mutant;
 
 use super::active_segment::PendingIndexes;
 use super::error::LogError;
@@ -133,7 +134,14 @@ impl Log {
             bufs.clear();
         }
         self.dir.write(before.base_offset, FileKind::Log, position, bufs).await?;
+        let bytes_min = self.dir.store.extent_batch_bytes_min.get().unwrap_or(usize::MAX);
+        let may_be_extents = self.inner.borrow().extents.end_offset().is_some()
+            || batches.iter().any(|batch| batch.len() >= bytes_min);
         let flush = self.inner.borrow_mut().commit(plan, batches)?;
+        if may_be_extents && !Mutant::LargeBatchIndexedLate.is_on() {
+            // Only an index entry distinguishes them from uncommitted extents (`surplus.rs`).
+            self.inner.borrow_mut().segments.require_index_entries();
+        }
         if flush {
             self.flush_indexes().await?;
         }

@@ -35,10 +35,12 @@ use super::file_names::FileKind;
 use super::index_search::index_position;
 use super::log_dir::LogDir;
 use super::prepare::REBUILD_READ_BYTES;
-use super::read::SEARCH_BYTES;
 use super::segment_scan::SegmentScan;
-use super::state::ActiveState;
+use super::state::{ActiveState, LogState};
 use super::txn_index::{ENTRY_BYTES, NO_ENTRY};
+
+/// The read size for the batches after the last index entry.
+const TAIL_READ_BYTES: usize = 256 << 10;
 
 /// Pads the active segment from `found` bytes to the length that the checkpoint records.
 pub(super) async fn pad_segment(
@@ -56,37 +58,54 @@ pub(super) async fn pad_segment(
     dir.truncate(base, FileKind::Log, expected).await
 }
 
-/// Whether the batch headers from the last index entry on lead to the end of the active
-/// segment. If they do not, batches appended later could not be found.
-pub(super) async fn leads_to_end(
+/// Walks the active segment from its last index entry on. Returns the entries that these batches
+/// call for, and the segment with them. `None` means that the headers do not lead to the segment's
+/// end, so that batches appended later could not be found.
+pub(super) async fn index_tail(
     dir: &LogDir,
-    active: &ActiveState,
-    end_offset: i64,
-) -> Result<bool, LogError> {
+    state: &LogState,
+    interval_bytes: u32,
+) -> Result<Option<(ActiveState, PendingIndexes)>, LogError> {
+    let (active, mut entries) = (state.active, PendingIndexes::default());
     let (base, limit) = (active.base_offset, u64::from(active.log_bytes));
     let index_bytes = Some(u64::from(active.index_bytes));
     let position = match limit {
-        0 => return Ok(true),
-        _ => index_position(dir, base, index_bytes, end_offset - 1).await?,
+        0 => return Ok(Some((active, entries))),
+        _ => index_position(dir, base, index_bytes, state.end_offset - 1).await?,
     };
     let position = if position < limit { position } else { 0 };
     let (file, path) = dir.open(base, FileKind::Log, false).await?;
-    let mut scan = SegmentScan::new(file, path, position, limit, SEARCH_BYTES);
+    let mut scan = SegmentScan::new(file, path, position, limit, TAIL_READ_BYTES);
+    let (log_bytes, max_timestamp) = (position as u32, active.last_time_entry);
+    let mut indexed = ActiveState { log_bytes, max_timestamp, bytes_since_index: 0, ..active };
+    let (mut is_valid, mut next_offset) = (log_bytes == active.last_indexed_position(), None);
     loop {
         match scan.header().await {
-            Ok(Some(header)) => scan.skip(&header),
-            Ok(None) => return Ok(true),
+            Ok(Some(header)) => {
+                is_valid &= (base..state.end_offset).contains(&header.base_offset)
+                    && next_offset.is_none_or(|next| next == header.base_offset);
+                if is_valid {
+                    next_offset = Some(header.next_offset());
+                    indexed.add_batch(&header, interval_bytes, &mut entries);
+                }
+                scan.skip(&header);
+            }
+            Ok(None) => break,
             Err(error) if error.is_corruption() => {
                 tracing::error!(
                     %error,
                     "segment tail is corrupt; reads of lost records fail with CORRUPT_MESSAGE"
                 );
-                return Ok(false);
+                return Ok(None);
             }
             Err(error) => return Err(error),
         }
         runtime::task::yield_if_needed().await;
     }
+    // No checksum has covered the headers. If they contradict the state, the indexes keep their gap.
+    is_valid &= (next_offset, indexed.first_timestamp, indexed.max_timestamp)
+        == (Some(state.end_offset), active.first_timestamp, active.max_timestamp);
+    Ok(Some(if is_valid { (indexed, entries) } else { (active, PendingIndexes::default()) }))
 }
 
 /// Pads the active segment's transaction index to the length that the checkpoint records.

@@ -14,13 +14,22 @@ pub(super) struct DirtyFiles {
     writes: u64,
     /// The directory's entries need a sync.
     has_new_names: bool,
+    /// The name of every segment file is durable, or will be after the next sync.
+    are_names_covered: bool,
 }
 
 impl DirtyFiles {
     pub fn mark(&mut self, base: i64, kind: FileKind) {
         self.writes += 1;
-        // A file that was clean may be new.
-        self.has_new_names |= self.files.insert((base, kind), self.writes).is_none();
+        self.files.insert((base, kind), self.writes);
+        // A snapshot is always a new file.
+        self.has_new_names |= !self.are_names_covered || kind == FileKind::Snapshot;
+        self.are_names_covered = true;
+    }
+
+    /// Makes the sync after the next write include the directory.
+    pub fn distrust_names(&mut self) {
+        self.are_names_covered = false;
     }
 
     pub fn mark_names(&mut self, has_new_names: bool) {

@@ -154,8 +154,17 @@ impl LogDir {
         kind: FileKind,
         create: bool,
     ) -> Result<(Rc<File>, PathBuf), LogError> {
-        let path = self.file(base, kind);
-        Ok((self.store.files.open((self.id, base, kind), &path, create).await?, path))
+        let (key, path) = ((self.id, base, kind), self.file(base, kind));
+        let mut is_missing = false;
+        loop {
+            match self.store.files.open(key, &path, is_missing).await {
+                Err(error) if create && !is_missing && error.is_not_found() => is_missing = true,
+                opened => return Ok((opened?, path)),
+            }
+            if !Mutant::NewSegmentNameNotSynced.is_on() {
+                self.update_dirty(DirtyFiles::distrust_names);
+            }
+        }
     }
 
     /// Like [`LogDir::open`], for a file whose absence is corruption.
@@ -261,6 +270,8 @@ impl LogDir {
 
     /// Makes sure that the directory exists and is this log's. `is_empty`: no checkpoint has data.
     pub async fn claim(&self, is_empty: bool) -> Result<(), LogError> {
+        // The reconciliation that follows may rename and remove files.
+        self.update_dirty(DirtyFiles::distrust_names);
         let dir = self.path();
         if self.exists().await? {
             if !is_empty || self.status.borrow().creation == Creation::Durable {

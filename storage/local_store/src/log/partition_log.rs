@@ -166,9 +166,7 @@ impl Log {
     /// Whether something was written since the last [`Log::sync`].
     pub fn is_dirty(&self) -> bool {
         let inner = self.inner.borrow();
-        !self.dir.dirty().is_empty()
-            || !inner.segments.pending().is_empty()
-            || inner.epochs.is_dirty()
+        !self.dir.dirty().is_empty() || inner.segments.are_indexes_due() || inner.epochs.is_dirty()
     }
 
     /// Records that a checkpoint with `state`, from [`Log::sync`], is durable. Only segments that

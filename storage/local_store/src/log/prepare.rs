@@ -8,7 +8,7 @@
 use futures_util::future::LocalBoxFuture;
 use runtime::sync::Permit;
 
-use super::corruption::{leads_to_end, pad_segment, pad_txn_index, read_small, rebuild_indexes};
+use super::corruption::{index_tail, pad_segment, pad_txn_index, read_small, rebuild_indexes};
 use super::error::LogError;
 use super::file_names::FileKind;
 use super::listing::Listing;
@@ -42,6 +42,7 @@ impl Log {
 
     fn reconcile_dir(&self) -> LocalBoxFuture<'_, Result<(), LogError>> {
         Box::pin(async move {
+            self.inner.borrow_mut().segments.rewind_indexes();
             let (dir, state) = (&self.dir, self.state());
             let base = state.active.base_offset;
             self.inner.borrow_mut().extents.forget_name_sync();
@@ -77,8 +78,8 @@ impl Log {
         })
     }
 
-    /// Truncates or pads the active segment's files to the checkpointed sizes. Returns whether the
-    /// segment is corrupt.
+    /// Truncates or pads the active segment's files to the checkpointed sizes, and derives the index
+    /// entries that they lack. Returns whether the segment is corrupt.
     async fn truncate_active(
         &self,
         state: &LogState,
@@ -121,13 +122,20 @@ impl Log {
                 }
             }
         }
+        let interval_bytes = self.config().index_interval_bytes;
         if rebuild {
-            let interval_bytes = self.config().index_interval_bytes;
             let (rebuilt, has_corrupt_batch) =
                 rebuild_indexes(&self.dir, active, interval_bytes).await?;
             self.inner.borrow_mut().segments.reindex_active(rebuilt);
             return Ok(is_corrupt || has_corrupt_batch);
         }
-        Ok(is_corrupt || !leads_to_end(&self.dir, active, state.end_offset).await?)
+        if is_corrupt {
+            return Ok(true);
+        }
+        let Some((indexed, entries)) = index_tail(&self.dir, state, interval_bytes).await? else {
+            return Ok(true);
+        };
+        self.inner.borrow_mut().segments.extend_indexes(indexed, &entries);
+        Ok(false)
     }
 }

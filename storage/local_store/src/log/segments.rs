@@ -7,8 +7,11 @@
 //! - Batches are appended at the end of the active segment, which is empty after a roll.
 //! - A segment is removed only once it lies before the log start offset, or is replaced.
 //! - The generation is odd exactly while the files of a replacement are being swapped.
+//! - A state for a checkpoint counts only the index entries that are in the files.
 
 use std::ops::Range;
+
+use runtime::Mutant;
 
 use super::active_segment::PendingIndexes;
 use super::error::LogError;
@@ -18,6 +21,10 @@ use super::prepare::REBUILD_READ_BYTES;
 use super::segment_scan::SegmentScan;
 use super::state::{ActiveState, LogState};
 use super::time_index::TimestampOffset;
+
+/// A sync leaves the index entries of fewer bytes of batches in memory. After a crash, the log's
+/// first write reads those batches again.
+const UNINDEXED_BYTES_MAX: u32 = 1 << 20;
 
 /// A segment that is no longer appended to.
 #[derive(Clone, Copy, Debug)]
@@ -57,6 +64,12 @@ pub(super) struct Segments {
     /// Counts pending index bytes as if they were in the files.
     state: LogState,
     pending: PendingIndexes,
+    /// The position in the last entry of the active segment's `.index` file.
+    written_position: u32,
+    /// The last entry of its `.timeindex` file.
+    written_time_entry: TimestampOffset,
+    /// Syncs write the pending entries until the file has one at or after this position.
+    required_position: u32,
     /// Oldest first; `None` until the directory was listed.
     closed: Option<Vec<ClosedSegment>>,
     /// Log start offset requested by retention. Takes effect once the next checkpoint records it.
@@ -73,6 +86,10 @@ impl Segments {
         Segments {
             state,
             pending: PendingIndexes::default(),
+            written_position: state.active.last_indexed_position(),
+            written_time_entry: state.active.last_time_entry,
+            // The last batch may be a large one.
+            required_position: state.active.log_bytes,
             closed: None,
             wanted_start: state.log_start_offset,
             needs_roll: false,
@@ -93,7 +110,35 @@ impl Segments {
     /// The state that the next checkpoint will record.
     pub fn state_to_checkpoint(&self) -> LogState {
         let log_start_offset = self.state.log_start_offset.max(self.wanted_start);
-        LogState { log_start_offset, ..self.state }
+        let is_claimed = Mutant::UnwrittenIndexClaimed.is_on();
+        let active = if is_claimed { self.state.active } else { self.active_as_written() };
+        LogState { log_start_offset, active, ..self.state }
+    }
+
+    /// The active segment without the pending entries of its offset index and time index. That is a
+    /// valid segment for every release: its indexes are only sparser.
+    fn active_as_written(&self) -> ActiveState {
+        let active = self.state.active;
+        ActiveState {
+            index_bytes: active.index_bytes - self.pending.index.len() as u32,
+            time_index_bytes: active.time_index_bytes - self.pending.time_index.len() as u32,
+            bytes_since_index: active.log_bytes - self.written_position,
+            last_time_entry: self.written_time_entry,
+            ..active
+        }
+    }
+
+    /// Whether a sync must write the pending index bytes. The first entry is due at once, so that a
+    /// missing file shows. Aborts are too, because the last batches alone do not yield their entries.
+    pub fn are_indexes_due(&self) -> bool {
+        let is_lagging = self.written_position < self.required_position.max(1)
+            || self.state.active.log_bytes - self.written_position >= UNINDEXED_BYTES_MAX;
+        !self.pending.txn_index.is_empty() || (is_lagging && !self.pending.is_empty())
+    }
+
+    /// Makes the index entries due, up to the first one after the present batches.
+    pub fn require_index_entries(&mut self) {
+        self.required_position = self.state.active.log_bytes;
     }
 
     pub fn pending(&self) -> &PendingIndexes {
@@ -217,20 +262,43 @@ impl Segments {
         self.state.active.add_time_entry(&mut self.pending);
     }
 
-    /// Forgets the pending index bytes, which are written or will be rebuilt.
+    /// Records that the files have all index entries of the active segment.
     pub fn clear_pending(&mut self) {
         self.pending = PendingIndexes::default();
+        self.written_position = self.state.active.last_indexed_position();
+        self.written_time_entry = self.state.active.last_time_entry;
     }
 
-    /// Takes over the active segment's state after a rebuild of its indexes.
+    /// Forgets the pending entries of the offset index and the time index, to derive them again.
+    pub fn rewind_indexes(&mut self) {
+        self.state.active = self.active_as_written();
+        (self.pending.index, self.pending.time_index) = Default::default();
+    }
+
+    /// Takes over the `entries` that follow those in the files, with which the segment is `active`.
+    pub fn extend_indexes(&mut self, active: ActiveState, entries: &PendingIndexes) {
+        let end_offset = self.state.end_offset;
+        self.append(end_offset..end_offset, 0, active, entries);
+    }
+
+    /// Takes over the active segment's state after a rebuild of its index files.
     pub fn reindex_active(&mut self, rebuilt: ActiveState) {
         assert_eq!(rebuilt.base_offset, self.state.active.base_offset, "reindexed another segment");
         self.state.active = rebuilt;
+        self.written_position = rebuilt.last_indexed_position();
+        self.written_time_entry = rebuilt.last_time_entry;
+    }
+
+    /// Begins an active segment at the end offset.
+    fn begin_active(&mut self, now_ms: i64) {
+        self.state.active = ActiveState::new(self.state.end_offset, now_ms);
+        self.required_position = 0;
+        self.clear_pending();
     }
 
     /// Closes the active segment, whose indexes are written, and begins one at the end offset.
     pub fn roll(&mut self, now_ms: i64) {
-        let LogState { end_offset, active, .. } = self.state;
+        let active = self.state.active;
         let base_offset = active.base_offset;
         assert!(self.pending.is_empty(), "segment {base_offset} has unwritten index entries");
         self.closed.as_mut().expect("the log is prepared").push(ClosedSegment {
@@ -241,7 +309,7 @@ impl Segments {
             txn_index_bytes: active.txn_index_bytes.into(),
         });
         self.state.closed_bytes += u64::from(active.log_bytes);
-        self.state.active = ActiveState::new(end_offset, now_ms);
+        self.begin_active(now_ms);
         self.needs_roll = false;
     }
 
@@ -251,7 +319,7 @@ impl Segments {
         assert!(from == end && end < end_offset, "{from}..{end_offset} does not follow {end}");
         self.state.closed_bytes += placeholder.bytes;
         self.state.end_offset = end_offset;
-        self.state.active = ActiveState::new(end_offset, now_ms);
+        self.begin_active(now_ms);
         self.closed.iter_mut().for_each(|closed| closed.push(placeholder));
     }
 
@@ -266,6 +334,7 @@ impl Segments {
 
     /// Frees the pending index bytes and the hints.
     pub fn drop_caches(&mut self) {
+        self.rewind_indexes();
         (self.pending, self.hints) = Default::default();
     }
 

@@ -3,6 +3,10 @@
 //! Syncing has separate steps, because many logs can share one sync (`sync_together`): write
 //! everything out and record what is not durable ([`Unsynced`]), sync, then clear those dirty
 //! marks. Dropping the [`Unsynced`] early leaves the log dirty.
+//!
+//! A log that is synced alone keeps its newest index entries in memory, and leaves them out of the
+//! state. Writing them without a sync was rejected: indexes have no checksum, and the kernel may
+//! forget a failed write once the file is closed.
 
 use std::path::PathBuf;
 
@@ -46,7 +50,9 @@ impl Log {
                     return Ok(Unsynced::of(self).made_durable());
                 }
                 verify_active_segment(&self.dir, self.state().active).await?;
-                self.flush_indexes().await?;
+                if self.inner.borrow().segments.are_indexes_due() {
+                    self.flush_indexes().await?;
+                }
                 self.write_epochs().await?;
                 Unsynced::of(self)
             };

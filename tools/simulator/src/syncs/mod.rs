@@ -1,0 +1,5 @@
+//! Tests of logs and file systems without a broker: their syncs, and what a power cut leaves.
+
+mod drives;
+mod indexes;
+mod process;
