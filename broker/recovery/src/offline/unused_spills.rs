@@ -99,6 +99,13 @@ impl UnusedSpills {
         let is_obsolete = match image.placement_by_id(id) {
             None => is_deleted(&image, id.topic),
             Some(it) if !self.membership.has_other_replicas(id) => {
+                let has_lost = move |there: Rc<Self>| async move {
+                    there.partitions.get(id).is_some_and(|it| !it.state().lost_ranges().is_empty())
+                };
+                if self.on(it.shard, has_lost).await {
+                    // The spill log may have batches that the replay found only as references.
+                    return Ok(RenameReason::UnconfirmedStray);
+                }
                 self.on(it.shard, move |there| there.is_in_replica(id, last)).await
             }
             Some(_) if image.may_have_lost_topics() => false,
