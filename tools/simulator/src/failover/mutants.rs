@@ -24,6 +24,17 @@ pub const CAUGHT: &[Mutant] = &[
     Mutant::StubSkipsProducerState,
     Mutant::StubWithoutAllVoters,
     Mutant::SurveySkipsSegments,
+    Mutant::BlankBatchServed,
+    Mutant::LostDuplicateAcknowledged,
+    Mutant::LostRangeNotCheckpointed,
+    Mutant::CopyForgetsLostRanges,
+    Mutant::LastCopyOverwritten,
+    Mutant::ReopenTruncatesLostRange,
+    Mutant::RefillIgnoresLostRange,
+    Mutant::StrayNotRead,
+    Mutant::StrayOfAnyEpoch,
+    Mutant::SkipIgnoresStray,
+    Mutant::SpilledRunNotSynced,
 ];
 
 /// Checks that `scenario` fails under `mutant`, with a message that contains `failure`.

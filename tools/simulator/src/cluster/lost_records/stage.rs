@@ -50,11 +50,21 @@ pub struct Layout {
     pub configs: &'static [(&'static str, &'static str)],
     /// The cluster stays at format version 12.
     pub is_v12: bool,
+    /// The nodes have an object store.
+    pub is_tiered: bool,
 }
 
 impl Default for Layout {
     fn default() -> Layout {
-        Layout { nodes: 3, replicas: 3, drives: 1, settings: "", configs: &[], is_v12: false }
+        Layout {
+            nodes: 3,
+            replicas: 3,
+            drives: 1,
+            settings: "",
+            configs: &[],
+            is_v12: false,
+            is_tiered: false,
+        }
     }
 }
 
@@ -64,6 +74,18 @@ pub struct Sent {
     pub batch: Bytes,
     /// Where it was acknowledged, or belongs.
     pub offset: i64,
+}
+
+impl Sent {
+    /// Where a file's content has the batch.
+    pub fn position_in(&self, content: &[u8]) -> Option<usize> {
+        memchr::memmem::find(content, &self.batch[STAMPED_BYTES..]).map(|at| at - STAMPED_BYTES)
+    }
+
+    /// Only its header, which also finds a corrupt copy.
+    pub fn header(&self) -> Sent {
+        Sent { batch: self.batch.slice(..record::layout::BATCH_OVERHEAD), ..*self }
+    }
 }
 
 pub struct Stage {
@@ -88,7 +110,9 @@ impl Stage {
         script: impl AsyncFnOnce(&Stage) -> Result<(), String> + 'static,
     ) -> Verdict {
         let (world, us) = (World::with_seed(seed), Duration::from_micros);
-        let features = Features::of(&[Feature::Drives][..usize::from(layout.drives > 1)]);
+        let features = [(Feature::Drives, layout.drives > 1), (Feature::Tiered, layout.is_tiered)];
+        let features =
+            Features::of(&Vec::from_iter(features.iter().filter(|it| it.1).map(|it| it.0)));
         let plan = Plan {
             nodes: layout.nodes,
             voters: layout.nodes,
@@ -180,11 +204,16 @@ impl Stage {
 
     /// Starts those of the nodes that do not run.
     pub fn start(&self, nodes: &[usize]) {
+        self.start_with(nodes, "");
+    }
+
+    /// Like [`Stage::start`], with more lines for server.properties.
+    pub fn start_with(&self, nodes: &[usize], more: &str) {
         let Layout { settings, is_v12, .. } = self.layout;
         let dirs = drives::dirs(&self.cluster.plan)[..self.layout.drives].join(",");
         let own = format!("log.dirs={dirs}\nmillrace.format.auto.finalize={}\n", !is_v12);
         for node in nodes.iter().filter(|node| !self.cluster.nodes[**node].is_running()) {
-            self.cluster.start_shards(*node, 1, |it| it + SETTINGS + &own + settings);
+            self.cluster.start_shards(*node, 1, |it| it + SETTINGS + &own + settings + more);
         }
     }
 
@@ -354,8 +383,8 @@ impl Stage {
         let node = &self.cluster.nodes[node];
         let found = stored::segments(node, &self.lost).into_iter().find_map(|path| {
             let content = node.with_disk(|disk| disk.read(&path))?;
-            let at = memchr::memmem::find(&content, &sent.batch[STAMPED_BYTES..])?;
-            Some((path, content, at - STAMPED_BYTES))
+            let at = sent.position_in(&content)?;
+            Some((path, content, at))
         });
         found.unwrap_or_else(|| panic!("{} has not written the run as an extent", node.name()))
     }

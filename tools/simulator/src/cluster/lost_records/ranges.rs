@@ -1,0 +1,123 @@
+//! Runs that every replica has lost: they stay lost through restarts and copies, and come back from
+//! any last copy.
+
+use super::script::Step::{self, *};
+use super::script::{ALL, Script};
+use crate::mutants::choose;
+use runtime::Mutant;
+
+const CRASH: &[Step] = &[Write, CutPower(ALL)];
+const ALL_LOST: Step = Lost(&[0, 1, 2]);
+const LOSE: &[Step] = &[Truncate(ALL), Start(ALL), ALL_LOST];
+const RESTART: &[Step] = &[Stop(ALL), Start(ALL)];
+const NO_DRIVES: &[Step] = &[Unmount(ALL), Start(ALL), Reported];
+const ONE_DRIVE_AWAY: &[Step] = &[Truncate("AB"), Unmount("C"), Start(ALL)];
+const SPILL: &[Step] = &[Write, Unmount("A"), AwaitOffline("A", true), Spill];
+const READ_ERROR: &[Step] = &[FailReads(ALL), Start(ALL), Reported, AllowReads(ALL), Whole];
+/// Run 0 blocks the repair of the segment, so only the stray has the other runs.
+const PARTLY_RESTORED: &[Step] =
+    &[Corrupt(ALL, 0), Truncate(ALL), Start(ALL), ALL_LOST, Restore(ALL, 0), Lost(&[0])];
+
+const RESTARTED: Script = Script(3, 1, &[CRASH, LOSE, RESTART, &[ALL_LOST]]);
+const CAUGHT_UP: Script = Script(
+    3,
+    1,
+    &[
+        &[CutPower("C")],
+        CRASH,
+        &[Truncate("AB"), Start(ALL), AwaitStub(0), CutPower("C"), Reported],
+        RESTART,
+        &[Reassign("C"), ALL_LOST],
+    ],
+);
+const REASSIGNED: Script = Script(4, 1, &[CRASH, PARTLY_RESTORED, &[Reassign("S"), Lost(&[0])]]);
+const UPLOADED: Script = Script(3, 1, &[CRASH, PARTLY_RESTORED, &[Upload, Readable(1)]]);
+const RESTORED_BY_HAND: Script =
+    Script(1, 1, &[CRASH, LOSE, &[Restore("A", 1), ALL_LOST, Restore("A", 0), Whole]]);
+const ONE_DRIVE_RETURNS: Script =
+    Script(3, 2, &[CRASH, ONE_DRIVE_AWAY, &[Reported, Mount("C"), Whole]]);
+const ALL_DRIVES_RETURN: Script =
+    Script(3, 2, &[CRASH, NO_DRIVES, RESTART, &[Reported, Mount(ALL), Whole]]);
+const UNREADABLE: Script = Script(3, 1, &[CRASH, READ_ERROR]);
+const REPLACED: Script = Script(1, 2, &[CRASH, NO_DRIVES, &[Replace("A"), Discard]]);
+const SPILLED: Script = Script(1, 2, &[SPILL, &[Mount("A"), Whole]]);
+const WITHOUT_MAJORITY: Script = Script(
+    5,
+    2,
+    &[
+        &[
+            WriteUncommitted,
+            Unmount("A"),
+            AwaitOffline("A", true),
+            Mount("A"),
+            AwaitOffline("A", false),
+        ],
+        &[CutPower("A"), Start("A"), Expel("BC"), Readable(0)],
+    ],
+);
+
+const SCRIPTS: &[Script] = &[
+    RESTARTED,
+    CAUGHT_UP,
+    REASSIGNED,
+    UPLOADED,
+    RESTORED_BY_HAND,
+    ONE_DRIVE_RETURNS,
+    ALL_DRIVES_RETURN,
+    UNREADABLE,
+    REPLACED,
+    SPILLED,
+    WITHOUT_MAJORITY,
+    Script(
+        3,
+        2,
+        &[CRASH, ONE_DRIVE_AWAY, &[AwaitStub(1_000), CutPower(ALL), Mount("C"), Start(ALL), Whole]],
+    ),
+    Script(3, 2, &[CRASH, &[Corrupt(ALL, 0)], NO_DRIVES, &[Mount(ALL), Lost(&[0])]]),
+    Script(1, 2, &[CRASH, NO_DRIVES, &[Mount("A"), Whole]]),
+    Script(
+        1,
+        2,
+        &[CRASH, &[Corrupt("A", 1)], NO_DRIVES, &[Stop("A"), Mount("A"), Start("A"), Lost(&[1])]],
+    ),
+    Script(1, 2, &[CRASH, READ_ERROR]),
+    // Only a spill log that no checkpoint names has the runs.
+    Script(
+        1,
+        2,
+        &[SPILL, &[CutPower("A"), Start("A")], RESTART, &[Readable(0), Mount("A"), Whole]],
+    ),
+];
+
+#[test]
+fn a_lost_range_is_neither_served_nor_acknowledged_until_its_last_copy_returns() {
+    let failure = |script: &Script| Some(format!("{script:?}: {}", script.play(1).failure?));
+    let failed = Vec::from_iter(SCRIPTS.iter().filter_map(failure));
+    assert!(failed.is_empty(), "{}", failed.join("\n"));
+}
+
+#[test]
+fn the_scripts_catch_the_mutants_of_lost_ranges() {
+    let mutants = [
+        (Mutant::BlankBatchServed, "a lost run is served", RESTARTED),
+        (Mutant::LostDuplicateAcknowledged, "is acknowledged", RESTARTED),
+        (Mutant::LostRangeNotCheckpointed, "is acknowledged", RESTARTED),
+        (Mutant::CopyForgetsLostRanges, "is acknowledged", CAUGHT_UP),
+        (Mutant::LastCopyOverwritten, "CorruptMessage", UNREADABLE),
+        (Mutant::ReopenTruncatesLostRange, "CorruptMessage", ALL_DRIVES_RETURN),
+        (Mutant::RefillIgnoresLostRange, "without consent", REPLACED),
+        (Mutant::StrayNotRead, "CorruptMessage", RESTORED_BY_HAND),
+        (Mutant::StrayOfAnyEpoch, "a lost run is served", RESTORED_BY_HAND),
+        (Mutant::SkipIgnoresStray, "CorruptMessage", UPLOADED),
+        (Mutant::SpilledRunNotSynced, "not durable", SPILLED),
+        (Mutant::ReopenDropsUnappliedRun, "CorruptMessage", WITHOUT_MAJORITY),
+    ];
+    let missed = |(mutant, expected, script): (Mutant, &str, Script)| {
+        choose(Some(mutant));
+        let found = script.play(1).failure.unwrap_or_default();
+        choose(None);
+        (!found.contains(expected)).then(|| format!("{mutant:?}: {found}"))
+    };
+    let missed = Vec::from_iter(mutants.into_iter().filter_map(missed));
+    assert!(missed.is_empty(), "{}", missed.join("\n"));
+}
