@@ -66,7 +66,7 @@ impl LostRangeMonitor {
             let (base, end) = (first.base_offset, first.end_offset);
             let message = format!(
                 "offsets {base} to {} of {name}{more} are lost; bring back a drive that has them, \
-                 or move the consumers to offset {end}",
+                 or move the consumers that fail there to offset {end}",
                 end - 1
             );
             problems.report(PROBLEM_KIND, &name, message);

@@ -31,6 +31,8 @@ pub const UNCOMMITTED_PREFIX: &str = "uncommitted+";
 
 /// A chunk ends with the batch that reaches this size.
 const CHUNK_BYTES: usize = 1 << 20;
+/// For the hash of the ranges that names their stray.
+const FNV_PRIME: u128 = (1 << 88) + 0x13b;
 
 /// Valid batches in ascending order, perhaps with gaps.
 pub type FoundBatches = Vec<(BatchHeader, Bytes)>;
@@ -54,14 +56,16 @@ pub(super) async fn keep_protected(log: &Log, listing: &Listing<'_>) -> Result<(
     let wanted: LostRanges =
         log.inner.borrow().protected.within(state.end_offset..i64::MAX).collect();
     let (base, position) = (state.active.base_offset, u64::from(state.active.log_bytes));
-    if let Some(last) = wanted.iter().last()
+    if !wanted.is_empty()
         && listing.bytes(base, FileKind::Log) > position
         && !Mutant::LastCopyOverwritten.is_on()
     {
         // A recovery that fails later is repeated, and must not leave a stray each time.
-        let id = ((last.leader_epoch as u128) << 64) | last.end_offset as u128;
+        let fields =
+            wanted.iter().flat_map(|it| [it.base_offset, it.end_offset, it.leader_epoch.into()]);
+        let mix = |id: u128, field: i64| (id ^ field as u128).wrapping_mul(FNV_PRIME);
+        let id = fields.fold(u128::from_be_bytes(log.topic_id()), mix);
         let name = format!("{UNCOMMITTED_PREFIX}{}", dir.file_name().unwrap_or_default().display());
-        let id = id ^ u128::from_be_bytes(log.topic_id());
         let stray = path_with_id(&dir.with_file_name(name), id, UNCONFIRMED_DIR_SUFFIX);
         let path = log.dir.file(base, FileKind::Log);
         save(log, Search::open(path, position, state.end_offset, &wanted).await?, &stray).await?;
