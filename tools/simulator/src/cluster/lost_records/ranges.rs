@@ -12,7 +12,7 @@ const LOSE: &[Step] = &[Truncate(ALL), Start(ALL), ALL_LOST];
 const RESTART: &[Step] = &[Stop(ALL), Start(ALL)];
 const NO_DRIVES: &[Step] = &[Unmount(ALL), Start(ALL), Reported];
 const ONE_DRIVE_AWAY: &[Step] = &[Truncate("AB"), Unmount("C"), Start(ALL)];
-const SPILL: &[Step] = &[Write, Unmount("A"), AwaitOffline("A", true), Spill];
+const SPILL: &[Step] = &[Write, Corrupt("A", 0), Unmount("A"), AwaitOffline("A", true), Spill];
 const READ_ERROR: &[Step] = &[FailReads(ALL), Start(ALL), Reported, AllowReads(ALL), Whole];
 /// Run 0 blocks the repair of the segment, so only the stray has the other runs.
 const PARTLY_RESTORED: &[Step] =
@@ -25,9 +25,9 @@ const CAUGHT_UP: Script = Script(
     &[
         &[CutPower("C")],
         CRASH,
-        &[Truncate("AB"), Start(ALL), AwaitStub(0), CutPower("C"), Reported],
+        &[Corrupt("AB", 2), Start(ALL), AwaitStub(0), CutPower("C"), Reported],
         RESTART,
-        &[Reassign("C"), ALL_LOST],
+        &[Reassign("C"), Lost(&[2])],
     ],
 );
 const REASSIGNED: Script = Script(4, 1, &[CRASH, PARTLY_RESTORED, &[Reassign("S"), Lost(&[0])]]);
@@ -52,7 +52,8 @@ const WITHOUT_MAJORITY: Script = Script(
             Mount("A"),
             AwaitOffline("A", false),
         ],
-        &[CutPower("A"), Start("A"), Expel("BC"), Readable(0)],
+        &[CutPower("A"), Start("A"), AwaitOffline("A", true), AwaitOffline("A", false)],
+        &[Expel("BC"), Readable(0)],
     ],
 );
 
@@ -81,12 +82,8 @@ const SCRIPTS: &[Script] = &[
         &[CRASH, &[Corrupt("A", 1)], NO_DRIVES, &[Stop("A"), Mount("A"), Start("A"), Lost(&[1])]],
     ),
     Script(1, 2, &[CRASH, READ_ERROR]),
-    // Only a spill log that no checkpoint names has the runs.
-    Script(
-        1,
-        2,
-        &[SPILL, &[CutPower("A"), Start("A")], RESTART, &[Readable(0), Mount("A"), Whole]],
-    ),
+    // Only a spill log that no checkpoint names has run 0.
+    Script(1, 2, &[SPILL, &[CutPower("A"), Start("A"), Reported, Mount("A"), Whole]]),
 ];
 
 #[test]
@@ -105,7 +102,7 @@ fn the_scripts_catch_the_mutants_of_lost_ranges() {
         (Mutant::CopyForgetsLostRanges, "is acknowledged", CAUGHT_UP),
         (Mutant::LastCopyOverwritten, "CorruptMessage", UNREADABLE),
         (Mutant::ReopenTruncatesLostRange, "CorruptMessage", ALL_DRIVES_RETURN),
-        (Mutant::RefillIgnoresLostRange, "without consent", REPLACED),
+        (Mutant::RefillIgnoresLostRange, "still reports", REPLACED),
         (Mutant::StrayNotRead, "CorruptMessage", RESTORED_BY_HAND),
         (Mutant::StrayOfAnyEpoch, "a lost run is served", RESTORED_BY_HAND),
         (Mutant::SkipIgnoresStray, "CorruptMessage", UPLOADED),

@@ -72,7 +72,7 @@ impl Script {
         let (Script(nodes, drives, _), steps) = (self, self.2.concat());
         let is_tiered = steps.iter().any(|it| matches!(it, Upload));
         let settings = match steps.iter().any(|it| matches!(it, Spill)) {
-            true => "millrace.memory.bytes=8388608\nmillrace.node.partitions.max=1000\n",
+            true => "millrace.tail.cache.bytes=1048576\n",
             false => "",
         };
         let layout = Layout { nodes, drives, is_tiered, settings, ..Layout::default() };
@@ -246,7 +246,11 @@ impl Player<'_> {
     }
 
     async fn upload(&self) -> Result<(), String> {
-        let Stage { cluster, lost, .. } = self.stage;
+        let Stage { cluster, lost, roles, .. } = self.stage;
+        // A released segment waits for a checkpoint.
+        self.stage.stop(roles).await;
+        self.stage.start_with(roles, "millrace.checkpoint.interval.ms=1000\n");
+        self.stage.check_neighbour().await?;
         let tiering = [("remote.storage.enable", "true"), ("local.retention.ms", "1")];
         let set = configs::set(&mut self.stage.client(), &lost.0, &tiering).await;
         set.map_err(|error| format!("{error:?}"))?;
