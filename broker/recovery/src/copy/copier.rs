@@ -235,20 +235,31 @@ impl Copier {
     }
 
     /// Adds the next batches below `limit` to `copied`, from any replica that can read them. Passes
-    /// corruption only if every live replica reports it.
+    /// corruption only if every live replica reports it. `ahead` keeps the requests for the next
+    /// call, which tries their source first.
     pub(crate) async fn fetch_from_any(
         &self,
         id: PartitionId,
         copied: &mut CopyBuffer,
         limit: i64,
+        ahead: &mut Option<Pipeline>,
     ) -> Result<Fetched, CopyError> {
+        let partition = self.partitions.get(id).ok_or(CopyError::NotNeeded)?;
         // The first batch may begin below the log start offset, where nothing can be requested.
-        let log_start = self.partitions.get(id).map_or(0, |it| it.state().log_start_offset());
+        let log_start = partition.state().log_start_offset();
         let ask = ReadBatches::at_once(id, copied.end.max(log_start), limit);
         let mut failure = CopyError::UnknownNode;
-        for peer in self.peers.other_replicas(id) {
-            match self.fetch_chunk(peer, ask, copied).await {
-                Ok(bytes) => return Ok(Fetched::Bytes(bytes)),
+        let mut peers = self.peers.other_replicas(id);
+        peers.sort_by_key(|peer| ahead.as_ref().is_none_or(|it| it.peer != *peer));
+        for peer in peers {
+            let kept = ahead.take().filter(|it| it.peer == peer);
+            let mut pipeline = kept.unwrap_or_else(|| self.pipeline(peer));
+            let destination = Destination::extending(&partition, copied.end);
+            match self.fetch_chunk_for(&destination, &mut pipeline, ask, copied).await {
+                Ok(bytes) => {
+                    *ahead = Some(pipeline);
+                    return Ok(Fetched::Bytes(bytes));
+                }
                 Err(CopyError::Corrupt { is_confirmed: true, .. }) => {
                     return self.fetch_after_corruption(peer, ask, copied).await;
                 }

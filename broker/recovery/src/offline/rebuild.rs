@@ -25,11 +25,11 @@ use runtime::task::yield_if_needed;
 use runtime::time::{Instant, sleep};
 use upkeep::log_start_of_peers;
 
-use crate::copy::{Copier, CopyBuffer, CopyError, Fetched};
+use crate::copy::{Copier, CopyBuffer, CopyError, Fetched, Pipeline};
 use crate::drives::{LOST, Readiness, Refill};
 use crate::job::spawn_recovery;
 
-/// The pause between two rounds over all offline replicas.
+/// The pause between two rounds over all offline replicas, unless a copy has used up its slice.
 const ROUND_INTERVAL: Duration = Duration::from_millis(250);
 /// The delay after a failed attempt doubles from the first value to the second.
 const BACKOFF_MIN: Duration = Duration::from_millis(500);
@@ -125,15 +125,18 @@ impl Rebuilder {
     }
 
     async fn run_rebuild_loop(self: Rc<Self>) {
-        let mut attempts = BTreeMap::new();
+        let (mut attempts, mut is_busy) = (BTreeMap::new(), false);
         loop {
             if self.spills.partitions().is_empty() {
                 attempts.clear();
+                is_busy = false;
                 self.added.notified().await;
             }
             // After a change of the shard count, an old checkpoint may still refer to a spill log.
             self.checkpointer.wait_checkpoints_pruned().await;
-            sleep(ROUND_INTERVAL).await;
+            if !std::mem::take(&mut is_busy) {
+                sleep(ROUND_INTERVAL).await;
+            }
             let logs = self.spills.partitions().into_iter().filter_map(|it| OfflineLog::of(&it));
             let logs: Vec<OfflineLog> = logs.collect();
             attempts.retain(|id, _| self.partitions.get(*id).is_some_and(|it| it.is_offline()));
@@ -170,6 +173,7 @@ impl Rebuilder {
                 continue;
             }
             for log in ready {
+                let began = Instant::now();
                 if let Err(error) = self.rebuild(&log).await
                     && log.spill().is_ok()
                     && let Some(attempts) = attempts.get_mut(&log.partition().id)
@@ -179,6 +183,7 @@ impl Rebuilder {
                     }
                     attempts.failed(log.partition(), &error);
                 }
+                is_busy |= began.elapsed() >= SLICE_MAX;
             }
         }
     }
@@ -191,14 +196,14 @@ impl Rebuilder {
             // The next round checkpoints that and reopens the log.
             return Ok(log.discard(proof)?);
         }
-        let deadline = Instant::now() + SLICE_MAX;
+        let (deadline, mut ahead) = (Instant::now() + SLICE_MAX, None);
         while lags(log)? {
             if Instant::now() >= deadline {
                 log.sync().await?;
                 self.backlog.schedule_checkpoint();
                 return Ok(());
             }
-            match self.extend(log).await {
+            match self.extend(log, &mut ahead).await {
                 Err(cause @ CopyError::Stale { .. }) => {
                     let dir = log.partition().dir();
                     tracing::warn!(dir = %dir.display(), %cause, "copying a stale replica again");
@@ -207,6 +212,7 @@ impl Rebuilder {
                 extended => extended?,
             }
         }
+        drop(ahead);
         log.sync().await?;
         self.go_online(log).await
     }
@@ -234,7 +240,11 @@ impl Rebuilder {
     }
 
     /// Appends the next batches to the segments.
-    async fn extend(&self, log: &OfflineLog) -> Result<(), CopyError> {
+    async fn extend(
+        &self,
+        log: &OfflineLog,
+        ahead: &mut Option<Pipeline>,
+    ) -> Result<(), CopyError> {
         let (partition, spill) = (log.partition(), log.spill()?);
         let end = partition.log_summary().end_offset;
         let epoch = partition.state().epochs().epoch_of(end).unwrap_or(0);
@@ -245,7 +255,11 @@ impl Rebuilder {
                 corrupt_until = self.take_from_strays(partition, &mut copied, lost_end).await?;
             } else if let Err(error) = read_spill(&spill, &mut copied).await {
                 let spill_end = spill.summary().end_offset;
-                match self.copier.fetch_from_any(partition.id, &mut copied, spill_end).await {
+                match self
+                    .copier
+                    .fetch_from_any(partition.id, &mut copied, spill_end, &mut None)
+                    .await
+                {
                     Ok(Fetched::Bytes(_)) => {}
                     Err(stale @ CopyError::Stale { .. }) => {
                         // The source has all these offsets, and the next attempt takes them from
@@ -264,7 +278,8 @@ impl Rebuilder {
             copied.fill_gap(spill_start);
         } else {
             while copied.end < spill_start && !copied.is_enough() && corrupt_until.is_none() {
-                let fetched = self.copier.fetch_from_any(partition.id, &mut copied, spill_start);
+                let fetched =
+                    self.copier.fetch_from_any(partition.id, &mut copied, spill_start, ahead);
                 if let Fetched::CorruptUntil(until) = fetched.await? {
                     corrupt_until = Some(until);
                 }
@@ -317,7 +332,7 @@ impl Rebuilder {
             return Ok(());
         }
         while lags(log)? {
-            self.extend(log).await?;
+            self.extend(log, &mut None).await?;
         }
         log.go_online(&lock, &self.spills).await?;
         self.shard.metrics.replicas_rebuilt.add(1);
