@@ -92,11 +92,12 @@ impl Hosts {
         let voters = self.nodes.iter().enumerate().map(|(id, it)| format!("{id}@{}:9093", it.ip()));
         let (voters, dirs) = (Vec::from_iter(voters).join(","), host.dirs().join(","));
         let (ip, shards, memory) = (node.ip(), host.shards, host.shards * MEMORY_BYTES_PER_SHARD);
+        // The ballast files grow with the reserve, and would take gigabytes of memory.
         let properties = format!(
             "node.id={index}\nlog.dirs={dirs}\nlisteners=PLAINTEXT://{ip}:9092,C://{ip}:9093\n\
              controller.listener.names=C\ncontroller.quorum.voters={voters}\n\
              millrace.shards={shards}\nmillrace.memory.bytes={memory}\n\
-             millrace.scrub.bytes.per.second=0\n{}",
+             millrace.scrub.bytes.per.second=0\nmillrace.disk.reserve.bytes=1048576\n{}",
             host.settings
         );
         let adjust = |setup: &mut NodeSetup| setup.wants_tiny_uploads = false;

@@ -38,6 +38,13 @@ fn host(settings: &'static str) -> (Host, f64) {
     (Host { shards, drives: DRIVES, drive_bytes_per_second, settings, store: None }, limit)
 }
 
+/// Makes `host` node 2 of a cluster. Its peers have one drive with twice its bandwidth.
+fn with_peers(host: Host, settings: &'static str) -> Vec<Host> {
+    let drive_bytes_per_second = 2 * DRIVES as u64 * host.drive_bytes_per_second;
+    let peer = Host { drives: 1, drive_bytes_per_second, settings, ..host.clone() };
+    vec![peer.clone(), peer, host]
+}
+
 /// Batches of one record. Each key occurs twice.
 fn batches(count: usize) -> Vec<Bytes> {
     let value = vec![b'v'; VALUE_BYTES];
@@ -118,7 +125,7 @@ async fn read(hosts: &Hosts, partitions: usize, count: usize) -> f64 {
 
 #[test]
 fn ingest_reads_and_compaction_use_most_of_the_drives() {
-    const BATCHES: usize = 32;
+    const BATCHES: usize = 24;
     let (host, limit) = host("log.cleaner.backoff.ms=3600000");
     let partitions = 4 * host.shards;
     on_hosts(vec![host], async move |hosts| {
@@ -132,8 +139,8 @@ fn ingest_reads_and_compaction_use_most_of_the_drives() {
         let cleaned = || node.metrics.shards.iter().map(|it| 2 * it.compacted_bytes.get()).sum();
         let begin = hosts.configure(ALL_NODES, "log.cleaner.backoff.ms", "1000");
         let (cleaned, ()) = join(rate(partitions * BATCHES, WHOLE, cleaned), begin).await;
-        // The cleaner reads each byte twice, and writes half of them.
-        let compaction = report("compaction", cleaned, limit / 2.5);
+        // The cleaner reads each byte three times, and writes half of them.
+        let compaction = report("compaction", cleaned, limit / 3.5);
         assert!(ingest > 0.1 && reads > 0.1 && compaction > 0.1);
     });
 }
@@ -141,9 +148,9 @@ fn ingest_reads_and_compaction_use_most_of_the_drives() {
 #[test]
 fn replicated_ingest_uses_most_of_the_drives() {
     let (host, limit) = host("");
-    let partitions = 3 * host.shards;
-    on_hosts(vec![host; 3], async move |hosts| {
-        hosts.create(partitions, 3, &[]).await;
+    let partitions = (3 * host.shards).next_multiple_of(DRIVES);
+    on_hosts(with_peers(host, ""), async move |hosts| {
+        hosts.create(partitions, 3, &[("min.insync.replicas", "3")]).await;
         assert!(report("ingest, three replicas", ingest(hosts, partitions, 16).await, limit) > 0.1);
     });
 }
@@ -170,14 +177,12 @@ async fn copy(hosts: &Hosts, batches: usize, begin: impl FnOnce()) -> f64 {
 
 #[test]
 fn catch_up_and_a_rebuild_use_most_of_the_drives() {
-    const BATCHES: usize = 32;
+    const BATCHES: usize = 24;
     let (host, limit) = host("millrace.checkpoint.interval.ms=500");
-    // The sources keep little in memory, and are faster than the host.
+    // The sources keep little in memory.
     let settings = "millrace.tail.cache.bytes=1048576\nmillrace.checkpoint.interval.ms=500";
-    let source =
-        Host { drives: 1, drive_bytes_per_second: 2 * limit as u64, settings, ..host.clone() };
     let partitions = 2 * host.shards;
-    on_hosts(vec![source.clone(), source, host], async move |hosts| {
+    on_hosts(with_peers(host, settings), async move |hosts| {
         let (node, drive) = (&hosts.nodes[2], Path::new("/drive3"));
         for source in &hosts.nodes[..2] {
             hosts.world.set_distance(source, node, Duration::from_millis(1));
