@@ -9,6 +9,7 @@ use rustix::fs::{FlockOperation, fcntl_lock};
 use serde_json::Value;
 use tempfile::TempDir;
 
+use crate::node::Node;
 use crate::node::process::binary;
 
 /// The system's temporary directory may be in memory.
@@ -69,4 +70,18 @@ fn a_running_measurement_shows_no_files_and_ends_when_a_node_takes_the_lock() {
     let lock = File::create(dir.path().join(".lock")).unwrap();
     lock.lock().unwrap();
     assert_ends_with(child, 1, &["is in use"]);
+}
+
+#[test]
+fn every_drive_of_a_running_node_is_rejected() {
+    let dir = on_a_drive();
+    let lines = "node.id=1\nlisteners=PLAINTEXT://127.0.0.1:0\nmillrace.shards=1\nlog.dirs=a,b";
+    fs::write(dir.path().join("server.properties"), lines).unwrap();
+    let mut start = Command::new(binary());
+    start.args(["start", "--config", "server.properties"]).current_dir(&dir);
+    let (node, _log) = Node::run_listening(start);
+    for setting in ["log.dirs=a", "log.dirs=b", "log.dirs=a/inside"] {
+        assert_ends_with(measure(dir.path(), "1", &[setting]), 1, &["is in use"]);
+    }
+    assert!(node.stop().success());
 }

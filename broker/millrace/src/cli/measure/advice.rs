@@ -166,7 +166,8 @@ impl Node<'_> {
 
     /// A run of seconds misses the worst stalls, so half of the timeout is already too long.
     fn elections(&self) -> Option<String> {
-        let stall = self.longest_pause().max(self.slowest(|it| it.longest));
+        let syncs = self.used().into_iter().flat_map(|(_, drive)| drive.syncs());
+        let stall = syncs.map(|it| it.longest).fold(self.longest_pause(), Duration::max);
         let remedy = match self.config.election_timeout < ELECTION_TIMEOUT_MAX {
             true => "set `millrace.election.timeout.ms=500` on all nodes",
             false => "the election timeout is at its maximum, so use steadier drives or CPUs",
@@ -175,8 +176,10 @@ impl Node<'_> {
             .then(|| format!("stalls of {} risk needless elections; {remedy}", time(stall)))
     }
 
+    /// A drive is slow only if it is slow on every path.
     fn slow_syncs(&self) -> Option<String> {
-        let p50 = self.slowest(|it| it.p50);
+        let best = |(_, drive): Directory<'_>| drive.syncs().map(|it| it.p50).min();
+        let p50 = self.used().into_iter().filter_map(best).max()?;
         (p50 >= SLOW_SYNC && self.config.durability == Durability::Disk).then(|| {
             format!(
                 "a sync takes {}; use drives with power-loss protection, or set \

@@ -31,6 +31,11 @@ pub(super) struct DriveFigures {
 }
 
 impl DriveFigures {
+    /// The latency on each measured path.
+    pub fn syncs(&self) -> impl Iterator<Item = Latency> {
+        [self.alone, self.commit_thread].into_iter().chain(self.ring)
+    }
+
     pub fn name(&self) -> String {
         let dirs = Vec::from_iter(self.dirs.iter().map(|dir| dir.to_string_lossy()));
         format!("{} ({})", dirs.join(", "), self.device)

@@ -131,7 +131,7 @@ fn polling_is_advised_only_on_quiet_cpus() {
 fn a_stall_of_a_cpu_or_a_drive_asks_for_a_longer_election_timeout() {
     let (mut cpu, mut drive) = (host(&[900.0]), host(&[900.0]));
     cpu.cpus[0].1 = paused(50);
-    drive.drives[0].commit_thread.longest = Duration::from_millis(50);
+    drive.drives[0].alone.longest = Duration::from_millis(50);
     for host in [&cpu, &drive] {
         assert_advises(host, "millrace.tuning=latency", "millrace.election.timeout.ms=500");
     }
@@ -143,6 +143,8 @@ fn a_stall_of_a_cpu_or_a_drive_asks_for_a_longer_election_timeout() {
 fn memory_durability_is_offered_with_its_risk_for_slow_syncs() {
     let mut host = host(&[150.0]);
     (host.drives[0].commit_thread, host.drives[0].ring) = (latency(8_000, 20_000), None);
+    assert_eq!(report(&host, "", "settings"), NOTHING, "the drive alone is fast");
+    host.drives[0].alone = latency(7_900, 20_000);
     assert_advises(&host, "", "millrace.durability=memory");
     assert_reports(&host, "", "settings", "may lose their last records");
 }
