@@ -24,15 +24,27 @@ const DRIVES: usize = 4;
 const DRIVE_BYTES_PER_SECOND: u64 = 3_000_000_000;
 /// One shard's share of all drives, in bytes per second.
 const SHARD_RATE: f64 = (DRIVES as u64 * DRIVE_BYTES_PER_SECOND / 32) as f64;
+/// The share of its limit that each kind of work must reach.
+const SHARE_MIN: f64 = 0.7;
 /// Four batches fit into a fetch.
 const VALUE_BYTES: usize = 262_000;
 /// The part of the work that is timed: all of it, or without its start and its stragglers.
 const WHOLE: Range<f64> = 0.0..1.0;
 const MIDDLE: Range<f64> = 0.3..0.8;
 
+fn shards() -> usize {
+    std::env::var("LARGE_HOST_SHARDS").map_or(2, |it| it.parse().expect("a number of shards"))
+}
+
+/// [`SHARE_MIN`] for work that keeps a shard on one drive at a time. A few shards may all choose the
+/// same drive.
+fn serial_share_min() -> f64 {
+    if shards() < 32 { SHARE_MIN / DRIVES as f64 } else { SHARE_MIN }
+}
+
 /// The host, and the bytes per second of all its drives.
 fn host(settings: &'static str) -> (Host, f64) {
-    let shards: usize = std::env::var("LARGE_HOST_SHARDS").map_or(2, |it| it.parse().unwrap());
+    let shards = shards();
     let limit = shards as f64 * SHARD_RATE;
     let drive_bytes_per_second = limit as u64 / DRIVES as u64;
     (Host { shards, drives: DRIVES, drive_bytes_per_second, settings, store: None }, limit)
@@ -135,13 +147,17 @@ fn ingest_reads_and_compaction_use_most_of_the_drives() {
         roll_and_restart(hosts, 1).await;
         let reads = report("reads", read(hosts, partitions, BATCHES).await, limit);
 
-        let node = hosts.context(0);
+        let moved = || hosts.nodes[0].with_disk(|disk| disk.moved_bytes());
+        let (node, moved_before) = (hosts.context(0), moved());
         let cleaned = || node.metrics.shards.iter().map(|it| 2 * it.compacted_bytes.get()).sum();
         let begin = hosts.configure(ALL_NODES, "log.cleaner.backoff.ms", "1000");
         let (cleaned, ()) = join(rate(partitions * BATCHES, WHOLE, cleaned), begin).await;
-        // The cleaner reads each byte three times, and writes half of them.
-        let compaction = report("compaction", cleaned, limit / 3.5);
-        assert!(ingest > 0.1 && reads > 0.1 && compaction > 0.1);
+        // Without a page cache, each of the cleaner's four scans reads from the drive.
+        let per_byte =
+            (moved() - moved_before) as f64 / (partitions * BATCHES * VALUE_BYTES) as f64;
+        assert!(per_byte < 5.0, "{per_byte} device bytes per compacted byte");
+        let compaction = report("compaction", cleaned, limit / per_byte);
+        assert!(ingest > SHARE_MIN && reads > SHARE_MIN && compaction > serial_share_min());
     });
 }
 
@@ -151,7 +167,8 @@ fn replicated_ingest_uses_most_of_the_drives() {
     let partitions = (3 * host.shards).next_multiple_of(DRIVES);
     on_hosts(with_peers(host, ""), async move |hosts| {
         hosts.create(partitions, 3, &[("min.insync.replicas", "3")]).await;
-        assert!(report("ingest, three replicas", ingest(hosts, partitions, 16).await, limit) > 0.1);
+        let ingested = ingest(hosts, partitions, 16).await;
+        assert!(report("ingest, three replicas", ingested, limit) > SHARE_MIN);
     });
 }
 
@@ -201,7 +218,7 @@ fn catch_up_and_a_rebuild_use_most_of_the_drives() {
         let replace = || node.with_disk(|disk| disk.make_dir(drive)).unwrap();
         let copied = copy(hosts, partitions / DRIVES * BATCHES, replace).await;
         let rebuild = report("rebuild of a drive", copied, limit / DRIVES as f64);
-        assert!(catch_up > 0.1 && rebuild > 0.1);
+        assert!(catch_up > serial_share_min() && rebuild > SHARE_MIN);
     });
 }
 
