@@ -109,7 +109,7 @@ fn messages_and_calls_keep_their_numbers() {
          24=SurveyReplicas 25=SalvageReplicas 26=SettleTransactions 27=SurveyStore \
          30=TransferLeadership 31=Quorum 32=ChangeVoters \
          33=SurveyMetadata 34=SalvageMetadata 35=GiveUp 36=RebuildQuorum 45=DiskReport 46=DiskLag \
-         50=OfflineReplicas 51=CheckpointedEnds 53=LostRanges \
+         50=OfflineReplicas 51=CheckpointedEnds 53=LostRanges 54=SurveyRun \
          90=FormatSupport 100=VerifyPartitions 101=WriteMarkers 102=WriteMarkersFrom \
          103=ListOpenTransactions 104=TraceMarkers 105=SurveyCoordinators 106=ReadHistories \
          107=AppendMarkers 108=RetireTransactionalIds \

@@ -3,12 +3,13 @@
 use super::super::lost_replicas::operator;
 use super::super::transactional::TransactionalProducer;
 use super::super::{single_records, stored, stubs, topics};
-use super::stage::{Layout, PAUSE, Sent, Stage};
+use super::stage::{Layout, PAUSE, Sent, Stage, assert_caught};
 use crate::batches;
 use crate::shared::Verdict;
 use checker::{OpKind, Outcome};
 use futures_util::future::join;
 use record::ProducerFields;
+use runtime::Mutant;
 use runtime::sim::Crash;
 use runtime::time::{sleep, timeout};
 use std::path::PathBuf;
@@ -18,6 +19,7 @@ use std::time::Duration;
 const OUTAGE: Duration = Duration::from_secs(12);
 /// A node that has not reached its disk operation by then loses power anyway.
 const CRASH_TIMEOUT: Duration = Duration::from_secs(4);
+const CRASHED: &str = "the node reached its disk operation";
 
 /// What ends the wait of a group.
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -26,6 +28,8 @@ enum Remedy {
     None,
     Start,
     Expel,
+    /// Unclean elections, without giving up the nodes.
+    Elect,
     ReturnFiles,
     DeleteTopic,
     /// The cluster was at format version 12.
@@ -61,7 +65,8 @@ const ON_A_LATE_NODE: Case = Case("TNk", Remedy::Start, Fate::Restored);
 const ON_A_MINORITY: Case = Case("TNn", Remedy::Start, Fate::Replaced);
 const NOWHERE: Case = Case("TCT", Remedy::None, Fate::Stub);
 const BEFORE_V13: Case = Case("TTT", Remedy::Finalize, Fate::Stub);
-const ON_EXPELLED_NODES: Case = Case("Tkk", Remedy::Expel, Fate::Stub);
+const SALVAGED: Case = Case("Tkk", Remedy::Elect, Fate::Stub);
+const PUT_BACK: Case = Case("TTk", Remedy::ReturnFiles, Fate::Restored);
 
 /// The cases of the election table in `docs/internals/several-drives.md`, and their variants.
 const CASES: &[Case] = &[
@@ -71,9 +76,10 @@ const CASES: &[Case] = &[
     ON_A_MINORITY,
     NOWHERE,
     BEFORE_V13,
-    ON_EXPELLED_NODES,
+    SALVAGED,
+    PUT_BACK,
+    Case("Tkk", Remedy::Expel, Fate::Stub),
     Case("TNk", Remedy::Expel, Fate::Stub),
-    Case("TTk", Remedy::ReturnFiles, Fate::Restored),
     Case("TTk", Remedy::DeleteTopic, Fate::Deleted),
     Case("DKn", Remedy::None, Fate::Restored),
     Case("DNk", Remedy::ReturnFiles, Fate::Restored),
@@ -92,7 +98,7 @@ impl Case {
         let Case(letters, remedy, _) = self;
         let layout = Layout {
             // The metadata keeps its majority, and the partitions can get new replicas.
-            nodes: if remedy == Remedy::Expel { 5 } else { letters.len() },
+            nodes: if matches!(remedy, Remedy::Expel | Remedy::Elect) { 5 } else { letters.len() },
             replicas: letters.len(),
             drives: 1 + usize::from(letters.contains('D')),
             is_v12: remedy == Remedy::Finalize,
@@ -175,6 +181,11 @@ impl Case {
             (Remedy::None, _) => {}
             (Remedy::Start, _) => stage.start(&down),
             (Remedy::Expel, _) => drop(operator::recover(stage.cluster.clone(), down).await),
+            (Remedy::Elect, _) => {
+                for at in [&stage.neighbour, &stage.lost] {
+                    operator::elect(stage.cluster.clone(), down.clone(), at.clone()).await;
+                }
+            }
             (Remedy::ReturnFiles, None) => stage.mount(stage.roles[0]),
             (Remedy::ReturnFiles, Some((node, (path, content)))) => {
                 stage.cluster.nodes[node].with_disk(|it| it.put(path, &content)).expect("a file");
@@ -236,7 +247,9 @@ async fn append(stage: &Stage, sent: &Sent) -> Result<(), String> {
 async fn crash(stage: &Stage, at: Option<u64>) {
     let (Some(nth), node) = (at, &stage.cluster.nodes[stage.roles[0]]) else { return };
     node.crash_at_disk_operation(nth, Crash::PowerCut);
-    let _ = timeout(CRASH_TIMEOUT, node.ended()).await;
+    if timeout(CRASH_TIMEOUT, node.ended()).await.is_ok() {
+        stage.cluster.mark(CRASHED);
+    }
     stage.cut_power(&stage.roles[..1]).await;
     node.with_disk(|disk| disk.clear_rules());
     stage.start(&stage.roles[..1]);
@@ -255,9 +268,50 @@ fn a_lost_run_is_restored_replaced_or_given_up_and_its_neighbour_keeps_everythin
 
 #[test]
 fn a_power_cut_while_a_run_is_settled_does_not_change_its_fate() {
-    let cases = [ON_A_LATE_NODE, ON_A_MINORITY, BEFORE_V13];
-    let points = cases.into_iter().flat_map(|case| (1..=8).map(move |nth| (case, nth)));
-    assert_all_pass(points.map(|it| (format!("{it:?}"), it.0.play_with(it.1, Some(it.1)))));
+    for case in [PUT_BACK, BEFORE_V13] {
+        let crashes = (1..).take_while(|nth| {
+            let verdict = case.play_with(1, Some(*nth));
+            assert_eq!(verdict.failure, None, "{case:?} at operation {nth}");
+            verdict.marks.contains_key(CRASHED)
+        });
+        assert!(crashes.count() > 2, "{case:?}");
+    }
+}
+
+#[test]
+fn a_run_that_a_majority_lacks_stays_dropped_while_that_majority_cannot_elect() {
+    let scenario = || {
+        Stage::play(1, Layout::default(), async |stage| {
+            let (sent, first) = (stage.next_run(), stage.roles[0]);
+            stage.roles.iter().for_each(|node| stage.isolate(*node));
+            let _ = timeout(PAUSE, stage.send_to(first, &stage.lost, &sent.batch)).await;
+            stage.cut_power(&[first]).await;
+            stage.remove_run(first, &sent);
+            let (world, nodes) = (&stage.cluster.world, &stage.cluster.nodes);
+            stage.roles[1..].iter().for_each(|other| world.heal(&nodes[first], &nodes[*other]));
+            stage.start(&[first]);
+            sleep(OUTAGE).await;
+            world.heal_all();
+            ON_A_MINORITY.check(stage, &sent).await
+        })
+    };
+    assert_eq!(scenario().failure, None);
+    assert_caught(Mutant::MinorityRunBecomesStub, stubs::CREATED, scenario);
+}
+
+#[test]
+fn a_node_that_recovers_alone_makes_stubs_of_its_lost_runs() {
+    let verdict = Stage::play(1, Layout::default(), async |stage| {
+        let (sent, survivor) = (NOWHERE.write(stage).await, stage.roles[0]);
+        stage.corrupt_run(survivor, &sent);
+        // A recovery breaks Raft's invariants on purpose.
+        raft_group::observer::observe(None);
+        let node = &stage.cluster.nodes[survivor];
+        node.with_disk(|disk| disk.put("/data/.millrace/goes-on-alone", b"")).unwrap();
+        stage.start(&[survivor]);
+        NOWHERE.check(stage, &sent).await
+    });
+    assert_eq!(verdict.failure, None);
 }
 
 #[test]
@@ -321,18 +375,18 @@ fn a_stub_keeps_its_transaction_open_until_the_marker() {
 
 #[test]
 fn the_mutants_of_the_survey_are_caught() {
-    use runtime::Mutant;
-    for (mutant, case, failure) in [
+    let mutants = [
         (Mutant::StubWithoutAllVoters, ON_A_LATE_NODE, "health lacks waiting-groups"),
         (Mutant::StubSentBeforeV13, BEFORE_V13, "health lacks waiting-groups"),
         (Mutant::LostReportedAsAbsent, NOWHERE, "the neighbour takes no record"),
-        (Mutant::MinorityRunBecomesStub, ON_A_MINORITY, "became a stub"),
         (Mutant::SurveySkipsSegments, IN_A_SEGMENT, "became a stub"),
         (Mutant::RestoredRunNotWritten, IN_A_LOG, "became a stub"),
         (Mutant::StubSkipsProducerState, NOWHERE, "a lost run is acknowledged"),
         (Mutant::LostRunBlamesNetwork, BEFORE_V13, "stale-nodes"),
-        (Mutant::SalvageSkipsDroppedTail, ON_EXPELLED_NODES, "neighbour"),
-    ] {
-        super::stage::assert_caught(mutant, failure, || case.play(1));
-    }
+        (Mutant::SalvageSkipsDroppedTail, SALVAGED, "neighbour"),
+    ];
+    let survivors = mutants.into_iter().filter(|&(mutant, case, failure)| {
+        std::panic::catch_unwind(|| assert_caught(mutant, failure, || case.play(1))).is_err()
+    });
+    assert_eq!(survivors.count(), 0);
 }
