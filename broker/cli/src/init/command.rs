@@ -45,7 +45,7 @@ fn create(args: &Args) -> Result<Written> {
     );
     ensure!(
         args.hosts.len() != 2,
-        "a cluster of two hosts cannot survive the loss of either; name one host, or at least three"
+        "two hosts are no safer than one, since a write needs both; name one host, or at least three"
     );
     let nodes = new_nodes(args, 1)?;
     let voters = choose_voters(&nodes);
@@ -116,7 +116,8 @@ fn add(args: &Args) -> Result<Written> {
     if newest.voter_ids().len() == 1 {
         note(
             "the cluster still has one voter; to survive the loss of a host, list three hosts in \
-             controller.quorum.voters and set default.replication.factor=3 on every host",
+             controller.quorum.voters and set default.replication.factor=3 on every host, and \
+             give existing topics three replicas",
         );
     }
     Ok(written)
