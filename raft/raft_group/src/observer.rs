@@ -37,6 +37,10 @@ pub trait Observer {
     fn lost_entries(&mut self, at: (RaftGroupId, ReplicaId), index: u64) {
         let _ = (at, index);
     }
+    /// A replica started with a dropped tail, which begins with this entry.
+    fn dropped(&mut self, at: (RaftGroupId, ReplicaId), entry: (u64, Term)) {
+        let _ = (at, entry);
+    }
 }
 
 /// The state of a newly elected leader.
@@ -107,6 +111,10 @@ impl Group {
         let log = &self.raft.raft_log.store;
         let entries: Vec<u64> = (log.start_index() + 1..=log.last_index_known()).collect();
         self.show_appended(&entries);
+        let next = log.last_index_known() + 1;
+        if let Some(first) = self.held_entry(next) {
+            notify(|observer| observer.dropped((self.id, self.replica), (next, Term(first.term))));
+        }
     }
 
     pub(crate) fn show_lost_entries(&self, index: u64) {

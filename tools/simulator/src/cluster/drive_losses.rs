@@ -318,3 +318,18 @@ impl Writer {
         Ok(())
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use crate::cluster::{Feature, Features, run_with, stubs};
+
+    #[test]
+    fn drives_that_are_lost_in_a_crash_cost_only_their_own_records() {
+        let has_stub = |seed| {
+            let verdict = run_with(seed, Features::of(&[Feature::ExtentFaults, Feature::LostRuns]));
+            assert_eq!(verdict.failure, None, "seed {seed}");
+            verdict.marks.contains_key(stubs::CREATED)
+        };
+        assert!((1..=20).any(has_stub));
+    }
+}

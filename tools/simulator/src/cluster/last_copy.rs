@@ -112,7 +112,7 @@ impl LastCopies {
             batch.is_flushed.set(is_kept_otherwise(cluster, batch));
             !batch.is_flushed.get()
         });
-        for pattern in ["/spill-*.log", "*.wal"] {
+        for pattern in ["/spill-*.log", "/uncommitted+*.log", "*.wal"] {
             retain_missing(cluster, pattern, &mut threatened);
         }
         threatened.retain(|(batch, path)| !(is_wal(path) && may_be_damaged(cluster, batch)));

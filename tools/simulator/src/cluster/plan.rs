@@ -251,7 +251,8 @@ impl Plan {
         if self.has(Feature::FailingPartition) {
             self.tail_cache_bytes = 1 << 20;
         }
-        let keeps_replicas = self.topics.len() == 1 && self.choice("replicated extents", 3) > 0;
+        let keeps_replicas = self.topics.len() == 1
+            && (self.has(Feature::LostRuns) || self.choice("replicated extents", 3) > 0);
         if self.has(Feature::Extents) && !self.needs_redundancy() && !keeps_replicas {
             self.topics[0].replication = 1;
         }
@@ -268,7 +269,7 @@ impl Plan {
         if self.has(Feature::LostRuns) {
             self.rounds = self.rounds.clamp(1, 3);
             // Extents wait for a checkpoint after a roll, and the next one ends their replay.
-            self.checkpoint_ms = self.checkpoint_ms.min(2_000);
+            self.checkpoint_ms = 2_000;
         }
         let added = [
             (Feature::ProcessCrashes, Fault::KillAfterAcknowledgement),

@@ -51,6 +51,8 @@ pub struct Rules {
     votes: BTreeMap<Place, (Term, ReplicaId)>,
     /// The last entry of each log.
     last: BTreeMap<Place, (u64, Term)>,
+    /// The first entry of each dropped tail, until the log has that index again.
+    dropped: BTreeMap<Place, (u64, Term)>,
     found: Found,
     elections: Rc<RefCell<u64>>,
     hooks: Hooks,
@@ -79,7 +81,7 @@ pub enum RunEvent<'a> {
 impl Rules {
     pub fn new(found: Found, elections: Rc<RefCell<u64>>, hooks: Hooks) -> Rules {
         let (groups, votes, last) = (BTreeMap::new(), BTreeMap::new(), BTreeMap::new());
-        Rules { groups, votes, last, found, elections, hooks }
+        Rules { groups, votes, last, dropped: BTreeMap::new(), found, elections, hooks }
     }
 
     fn violated(&self, (group, replica): Place, what: &str) {
@@ -95,7 +97,7 @@ impl Rules {
         let seen = self.groups.entry(at.0).or_default();
         let Some(run) = seen.runs.get(&entry) else { return false };
         if payload.len() == BARRIER_BYTES {
-            (self.hooks.run)(RunEvent::Other("a run became a metadata barrier"));
+            self.mark("a run became a metadata barrier");
             return true;
         }
         let is_stub = RunHeaders::of_stub(payload).as_ref() == Some(run);
@@ -110,6 +112,10 @@ impl Rules {
         is_stub
     }
 
+    fn mark(&self, what: &'static str) {
+        (self.hooks.run)(RunEvent::Other(what));
+    }
+
     fn seen(&mut self, group: RaftGroupId) -> &mut GroupSeen {
         self.groups.entry(group).or_default()
     }
@@ -122,6 +128,11 @@ impl Observer for Rules {
         let (index, term) = entry;
         if self.last.insert(at, entry).is_some_and(|last| last.0 >= index) {
             (self.hooks.replaced)(at.1);
+        }
+        match self.dropped.remove(&at).map(|lost| lost == entry) {
+            Some(true) if known.0 == hash => self.mark("a lost run was restored"),
+            Some(false) => self.mark("a lost run was replaced, or passed by a snapshot"),
+            Some(true) | None => {}
         }
         if known.0 == hash {
             self.seen(at.0).runs.extend(RunHeaders::of_run(payload).map(|run| (entry, run)));
@@ -196,12 +207,21 @@ impl Observer for Rules {
 
     fn started(&mut self, at: Place, term: Term, vote: Option<ReplicaId>) {
         self.last.remove(&at);
+        self.dropped.remove(&at);
         let Some(&(before, candidate)) = self.votes.get(&at) else { return };
         if term < before || (term == before && vote != Some(candidate)) {
             let text = format!(
                 "starts in term {term} with vote {vote:?}, but voted for {candidate} in {before}"
             );
             self.violated(at, &text);
+        }
+    }
+
+    fn dropped(&mut self, at: Place, entry: (u64, Term)) {
+        self.dropped.insert(at, entry);
+        match self.seen(at.0).committed.get(&entry.0) == Some(&entry.1) {
+            true => self.mark("a replica started without a committed run"),
+            false => self.mark("a replica started without an uncommitted run"),
         }
     }
 
