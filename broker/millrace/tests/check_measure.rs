@@ -81,7 +81,7 @@ fn every_drive_of_a_running_node_is_rejected() {
     start.args(["start", "--config", "server.properties"]).current_dir(&dir);
     let (node, _log) = Node::run_listening(start);
     for setting in ["log.dirs=a", "log.dirs=b", "log.dirs=a/inside"] {
-        assert_ends_with(measure(dir.path(), "1", &[setting]), 1, &["is in use"]);
+        assert_ends_with(measure(dir.path(), "1", &[setting, "node.id=2"]), 1, &["is in use"]);
     }
     assert!(node.stop().success());
 }
