@@ -45,7 +45,7 @@ fn create(args: &Args) -> Result<Written> {
     );
     ensure!(
         args.hosts.len() != 2,
-        "two hosts are no safer than one, since a write needs both; name one host, or at least three"
+        "two hosts are no safer than one, since a write needs both; name one, or at least three"
     );
     let nodes = new_nodes(args, 1)?;
     let voters = choose_voters(&nodes);
