@@ -93,6 +93,7 @@ pub(super) struct Kernel {
     now: Cell<u64>,
     steps: Cell<u64>,
     pub mailbox_messages: Cell<u64>,
+    pub cores: Cell<u64>,
     trace: Cell<u64>,
     numbers: Cell<u64>,
     location: Cell<Option<Location>>,
@@ -127,6 +128,7 @@ impl Kernel {
             now: Cell::new(1_000_000_000),
             steps: Cell::new(0),
             mailbox_messages: Cell::new(0),
+            cores: Cell::new(1),
             trace: Cell::new(mix(seed)),
             numbers: Cell::new(0),
             location: Cell::new(None),
@@ -342,7 +344,7 @@ impl Kernel {
         }
         let due = self.events.borrow().keys().next().is_some_and(|key| key.0 <= self.now());
         if !due && let Some(id) = self.pick() {
-            self.now.set(self.now() + self.below(POLL_NS_MAX));
+            self.now.set(self.now() + self.below(POLL_NS_MAX) / self.cores.get());
             self.poll(id);
             return;
         }

@@ -144,6 +144,11 @@ impl World {
         self.kernel.below(bound)
     }
 
+    /// Divides the time that a poll takes. By default, the tasks of all nodes share one core.
+    pub fn set_cores(&self, cores: usize) {
+        self.kernel.cores.set(cores.max(1) as u64);
+    }
+
     /// Changes how the network behaves from now on.
     pub fn set_network(&self, faults: NetworkFaults) {
         self.kernel.network.borrow_mut().faults = faults;

@@ -75,6 +75,7 @@ pub struct Hosts {
 pub fn on_hosts<T: 'static>(hosts: Vec<Host>, test: impl AsyncFnOnce(&Hosts) -> T + 'static) -> T {
     let world = World::with_seed(1);
     world.set_window(16 << 20);
+    world.set_cores(hosts.iter().map(|host| host.shards).sum());
     let add = |(index, host): (usize, &Host)| world.add_node(&format!("node{index}"), host.disk());
     let nodes = hosts.iter().enumerate().map(add).collect();
     let (contexts, acknowledged_bytes) = (RefCell::new(vec![None; hosts.len()]), Cell::new(0));

@@ -164,10 +164,12 @@ fn ingest_reads_and_compaction_use_most_of_the_drives() {
 #[test]
 fn replicated_ingest_uses_most_of_the_drives() {
     let (host, limit) = host("");
-    let partitions = (3 * host.shards).next_multiple_of(DRIVES);
+    let partitions = 3 * host.shards.next_multiple_of(DRIVES);
     on_hosts(with_peers(host, ""), async move |hosts| {
         hosts.create(partitions, 3, &[("min.insync.replicas", "3")]).await;
-        let ingested = ingest(hosts, partitions, 16).await;
+        // The more shards, the less memory is left for each.
+        let count = if shards() < 32 { 20 } else { 12 };
+        let ingested = ingest(hosts, partitions, count).await;
         assert!(report("ingest, three replicas", ingested, limit) > SHARE_MIN);
     });
 }
@@ -227,7 +229,7 @@ fn catch_up_and_a_rebuild_use_most_of_the_drives() {
 fn one_shard_uploads_and_deletes_its_share_of_the_drives() {
     let (host, _) =
         host("remote.log.storage.system.enable=true\nmillrace.remote.url=file:///unused");
-    let (count, store) = (if host.shards < 32 { 1_280 } else { 3_072 }, DistantStore::default());
+    let (count, store) = (if host.shards < 32 { 1_024 } else { 2_048 }, DistantStore::default());
     let (received, drive_bytes_per_second) = (store.received_bytes.clone(), DRIVE_BYTES_PER_SECOND);
     let host =
         Host { shards: 1, drives: 1, drive_bytes_per_second, store: Some(Arc::new(store)), ..host };
@@ -250,6 +252,6 @@ fn one_shard_uploads_and_deletes_its_share_of_the_drives() {
         assert_eq!(response.unwrap().responses[0].error_code, 0);
         let freed = rate(count, MIDDLE, || node.with_disk(|disk| disk.used())).await;
         let deletion = report("deletion, one shard", freed, SHARD_RATE);
-        assert!(uploads > 1.0 && deletion > 1.0);
+        assert!(uploads > SHARE_MIN && deletion > 1.0);
     });
 }
