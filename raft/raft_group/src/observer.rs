@@ -111,7 +111,10 @@ impl Group {
         let log = &self.raft.raft_log.store;
         let entries: Vec<u64> = (log.start_index() + 1..=log.last_index_known()).collect();
         self.show_appended(&entries);
-        let next = log.last_index_known() + 1;
+    }
+
+    pub(crate) fn show_dropped(&self) {
+        let next = self.raft.raft_log.store.last_index_known() + 1;
         if let Some(first) = self.held_entry(next) {
             notify(|observer| observer.dropped((self.id, self.replica), (next, Term(first.term))));
         }

@@ -108,6 +108,8 @@ impl ShardState {
         group.generation = generation;
         group.lost_references = lost.filter(|_| !Mutant::LostExtentForgotten.is_on());
         (group.lost, group.dropped) = (group.lost_references.map(LostEntries::up_to), dropped);
+        #[cfg(simulation)]
+        group.show_dropped();
         if stream != self.options.stream {
             group.rewrite(wal, &mut self.out)?;
         }
