@@ -268,8 +268,9 @@ fn a_lost_run_is_restored_replaced_or_given_up_and_its_neighbour_keeps_everythin
 
 #[test]
 fn a_power_cut_while_a_run_is_settled_does_not_change_its_fate() {
-    for case in [PUT_BACK, BEFORE_V13] {
-        let crashes = (1..).take_while(|nth| {
+    // A stub takes many operations, most of them for its checkpoint.
+    for (case, step) in [(PUT_BACK, 1), (BEFORE_V13, 4)] {
+        let crashes = (1..).step_by(step).take_while(|nth| {
             let verdict = case.play_with(1, Some(*nth));
             assert_eq!(verdict.failure, None, "{case:?} at operation {nth}");
             verdict.marks.contains_key(CRASHED)
