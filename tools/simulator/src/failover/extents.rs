@@ -132,18 +132,16 @@ fn a_drive_that_fails_while_another_node_is_down_stops_no_group() {
 
 #[test]
 fn a_busy_drive_does_not_hide_the_stall_of_another() {
-    // A checkpoint is progress on both drives.
-    let settings = format!("{TWO_DRIVES}\nmillrace.checkpoint.interval.ms=2000").leak();
-    on_cluster(1, settings, async |trio| {
+    on_cluster(1, TWO_DRIVES, async |trio| {
         trio.set_disk(0, |disk| disk.volumes = DRIVES.map(|it| (it.into(), disk.capacity)).into());
-        let ((_, neighbour), shared) = (trio.create_neighbours().await, trio.clone());
+        let ((drive, neighbour), shared) = (trio.create_neighbours().await, trio.clone());
         let _busy = spawn(Class::Latency, async move {
             loop {
                 shared.write(neighbour).await;
                 sleep(Duration::from_millis(50)).await;
             }
         });
-        trio.set_disk(0, |disk| disk.hung = Some("/bulk-0/"));
+        trio.set_disk(0, |disk| disk.hung = Some(drive));
         let offered = timeout(Duration::from_secs(2), trio.offer(0, ("bulk", 0), of_size(LARGE)));
         assert!(matches!(offered.await, Ok(Some(_))));
     });
