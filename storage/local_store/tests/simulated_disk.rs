@@ -278,6 +278,7 @@ fn a_timestamp_lookup_finds_its_record_even_if_the_log_hibernates_meanwhile() {
             let batch = model::batch(offset, &[NOW + offset], 500, Codec::None);
             log.append(&[batch], &[]).await.expect("write succeeds");
         }
+        log.hibernate().await.expect("the last index entries are written");
         log.sync().await.expect("sync succeeds");
         for polls in 1.. {
             log.hibernate().await.expect("the log hibernates");

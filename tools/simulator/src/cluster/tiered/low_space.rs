@@ -62,21 +62,28 @@ pub async fn fill_a_drive(site: &Site, nth_node: usize) -> Result<(), String> {
 
 #[cfg(test)]
 mod tests {
+    use runtime::Mutant;
     use runtime::sim::World;
 
     use super::*;
+    use crate::failover::mutants::assert_caught;
+
+    fn fill(nodes: usize, nth_node: usize) {
+        let world = World::with_seed(1);
+        let site = Site::new(&world, nodes, Default::default(), Duration::from_secs(2));
+        let filled = world.run(async move {
+            site.start();
+            fill_a_drive(&site, nth_node).await
+        });
+        assert_eq!(filled, Ok(()), "node {nth_node} of {nodes}");
+    }
 
     /// Each topic has a follower on at least one of the two filled nodes of the cluster.
     #[test]
     fn a_nearly_full_drive_releases_its_oldest_confirmed_segments() {
-        for (nodes, nth_node) in [(1, 0), (3, 0), (3, 1)] {
-            let world = World::with_seed(1);
-            let site = Site::new(&world, nodes, Default::default(), Duration::from_secs(2));
-            let filled = world.run(async move {
-                site.start();
-                fill_a_drive(&site, nth_node).await
-            });
-            assert_eq!(filled, Ok(()), "node {nth_node} of {nodes}");
-        }
+        fill(1, 0);
+        fill(3, 0);
+        fill(3, 1);
+        assert_caught(Mutant::LowSpaceSkipsReadingBack, "store was down", || fill(1, 0));
     }
 }
