@@ -111,7 +111,8 @@ impl RunReplay {
     /// files of each partition may hold for it.
     ///
     /// # Errors
-    /// No other replica is left, and a file cannot be read. Its records may be intact.
+    /// No other replica is left, and a file on an online drive cannot be read. Its records may be
+    /// intact.
     pub(super) async fn load(
         &self,
         group: &mut RecoveredGroup,
@@ -130,16 +131,19 @@ impl RunReplay {
                     (*index, reference.extent.partition, read);
                 let own = runs.entry(partition).or_default();
                 own.end = Some(RunsEnd::after(own.end.as_ref(), *term, reference));
+                let drive = &drives[&partition];
                 let cause = match loss {
                     None => {
                         group.resolve(index, EntryKind::Inline, payload);
                         continue;
                     }
-                    Some(Loss::Unreadable(error)) if self.is_alone() => return Err(error),
+                    Some(Loss::Unreadable(error)) if self.is_alone() && drive.is_online() => {
+                        return Err(error);
+                    }
                     Some(loss) => loss.to_string(),
                 };
                 own.add_lost(reference);
-                let dir = drives[&partition].path.join(&reference.dir_name);
+                let dir = drive.path.join(&reference.dir_name);
                 let lost = UnreadRun { index, partition, payload, dir, cause };
                 self.state.lost.borrow_mut().entry(group.raft_group).or_default().push(lost);
             }

@@ -94,6 +94,12 @@ fn a_lost_range_is_neither_served_nor_acknowledged_until_its_last_copy_returns()
 }
 
 #[test]
+fn a_node_recovers_alone_without_a_drive_and_gets_its_runs_back_with_it() {
+    const STEPS: &[Step] = &[Unmount("A"), StartAlone, Reported, Mount("A"), Lost(&[])];
+    assert_eq!(Script(3, 2, &[CRASH, STEPS]).play(1).failure, None);
+}
+
+#[test]
 fn the_scripts_catch_the_mutants_of_lost_ranges() {
     let mutants = [
         (Mutant::BlankBatchServed, "a lost run is served", RESTARTED),

@@ -2,7 +2,7 @@
 //! has led, `B` and `C`; `S` is a spare node.
 
 use super::super::lost_replicas::operator;
-use super::super::{configs, reassign, single_records, stored, stubs};
+use super::super::{configs, drives, reassign, single_records, stored, stubs};
 use super::stage::{Layout, PAUSE, Sent, Stage};
 use crate::shared::Verdict;
 use Step::*;
@@ -30,6 +30,8 @@ pub enum Step {
     CutPower(Nodes),
     Stop(Nodes),
     Start(Nodes),
+    /// Starts `A` as after `millrace recover`, while a drive is unmounted.
+    StartAlone,
     /// Removes all runs from the segment.
     Truncate(Nodes),
     Corrupt(Nodes, usize),
@@ -146,6 +148,7 @@ impl Player<'_> {
             CutPower(names) => stage.cut_power(&self.nodes(names)).await,
             Stop(names) => stage.stop(&self.nodes(names)).await,
             Start(names) => stage.start(&self.nodes(names)),
+            StartAlone => self.start_alone(),
             Truncate(names) => {
                 for node in self.nodes(names) {
                     self.segment = stage.remove_run(node, &self.runs[0].header());
@@ -190,6 +193,17 @@ impl Player<'_> {
             Whole => self.expect_whole().await?,
         }
         Ok(())
+    }
+
+    fn start_alone(&self) {
+        // A recovery breaks Raft's invariants on purpose.
+        raft_group::observer::observe(None);
+        // The marker is on the first drive that works.
+        let mut dirs = drives::dirs(&self.stage.cluster.plan)[..2].to_vec();
+        dirs.sort_by_key(|dir| self.drive.starts_with(dir));
+        let marker = format!("{}/.millrace/goes-on-alone", dirs[0]);
+        self.on_disks("A", |disk| disk.put(&marker, b"").expect("a directory"));
+        self.stage.start_with(&self.nodes("A"), &format!("log.dirs={}\n", dirs.join(",")));
     }
 
     fn has_offline_replica(&self, node: usize) -> bool {
