@@ -144,6 +144,21 @@ fn a_single_node_keeps_the_partitions_of_a_lost_drive_offline_and_serves_the_res
 }
 
 #[test]
+fn a_drive_that_the_node_creates_or_takes_as_a_replacement_is_locked_until_it_fails() {
+    let dir = tempfile::tempdir().unwrap();
+    let place = &places(dir.path(), &[1])[0];
+    let is_locked =
+        |name| fs::File::open(drive(place, name).join(".lock")).unwrap().try_lock().is_err();
+    let (_node, log) = Node::run_listening(command(place, "", "ab"));
+    assert!(is_locked('b'));
+    fs::rename(drive(place, 'b'), drive(place, 'x')).unwrap();
+    log.wait_for("log directory is offline");
+    fs::create_dir(drive(place, 'b')).unwrap();
+    log.wait_for("log directory is online again");
+    assert_eq!(['a', 'b', 'x'].map(is_locked), [true, true, false]);
+}
+
+#[test]
 fn a_cluster_refills_a_replaced_drive_and_rejects_a_start_from_a_stale_one() {
     let dir = tempfile::tempdir().unwrap();
     let places = places(dir.path(), &[1, 2, 3]);

@@ -20,9 +20,8 @@ use super::dev_security::{self, DevSecurity};
 use super::startup::{self, Prepared};
 use super::{config_file, free_ports, logs, optional, service_manager};
 use crate::node;
+pub(super) use crate::node::LOCK_FILE;
 
-/// The file in the data directory that a running node has locked.
-pub(super) const LOCK_FILE: &str = ".lock";
 /// `millrace check` tests the lock by taking it for an instant, which must not fail a start.
 const LOCK_ATTEMPTS: usize = 20;
 const LOCK_RETRY_INTERVAL: Duration = Duration::from_millis(10);

@@ -7,7 +7,6 @@ use std::path::{Path, PathBuf};
 
 use config::NodeConfig;
 use context::SpacePlan;
-use context::drives::Manifest;
 use rustix::fs::{Access, major, minor};
 use rustix::process::{Flock, FlockType, fcntl_getlk};
 
@@ -88,17 +87,7 @@ fn scratch_bytes(total: u64, free: u64, reserve: u64) -> Result<u64, Failure> {
 pub(super) fn is_in_use(dir: &Path) -> io::Result<bool> {
     let real = check::existing_parent(dir).canonicalize()?;
     let mut enclosing = real.ancestors().filter(|it| it.join("meta.properties").exists());
-    enclosing.try_fold(is_locked(dir)?, |found, it| {
-        Ok(found || is_locked(it)? || has_locked_sibling(it))
-    })
-}
-
-/// A drive that a running node has created or replaced has no lock file until the next start.
-fn has_locked_sibling(dir: &Path) -> bool {
-    let bytes = fs::read(Manifest::path(dir)).unwrap_or_default();
-    let mut drives = Manifest::decode(&bytes).into_iter().flat_map(|manifest| manifest.drives);
-    !dir.join(LOCK_FILE).exists()
-        && drives.any(|drive| is_locked(Path::new(&drive.path)).unwrap_or(false))
+    enclosing.try_fold(is_locked(dir)?, |found, it| Ok(found || is_locked(it)?))
 }
 
 /// Kafka holds a POSIX lock, and Millrace holds an `flock`, which can only be tested by taking it.
