@@ -140,6 +140,12 @@ def addresses_and_drives(operator: Operator) -> Iterator[str]:
         host.type("ls /mnt/a/millrace/meta.properties /mnt/b/millrace/meta.properties")
     yield "a name, an IPv4 and an IPv6 address form a cluster with racks and two drives each"
 
+    first = operator.hosts[0]
+    first.type("mv /mnt/b/millrace /mnt/b/away")
+    expect_rejection("is missing", f"{operator.copy}\n{operator.install}".replace("host-a", first.name))
+    first.type("test ! -e /mnt/b/millrace")
+    yield "repeating the steps does not replace a drive that is not mounted"
+
 
 def other_sizes(operator: Operator) -> Iterator[str]:
     for names in (THREE[:1], (*THREE, "host-d", "host-e")):

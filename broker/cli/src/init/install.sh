@@ -40,6 +40,12 @@ if [ -n "$changed" ] && [ -e $etc/server.properties ]; then
 fi
 for dir in $dirs; do
   [ -d "$(dirname "$dir")" ] || fail "$(dirname "$dir") does not exist; mount the drive first"
+  # The node would take a new directory for a replacement of the drive, and fill its parent.
+  for other in $dirs; do
+    [ -e "$dir" ] || [ ! -e "$other/meta.properties" ] ||
+      fail "nothing was changed: this host has a node with data in $other, but $dir is missing." \
+        "Mount its drive. On a new drive, create the directory yourself."
+  done
 done
 
 mkdir -p $etc
