@@ -94,7 +94,9 @@ fn add(args: &Args) -> Result<Written> {
         "the other hosts have racks; name the rack of each new host with --racks"
     );
     let mut identity = identity_of(args, &newest.node.host)?;
-    identity.names.clear();
+    // A name that the hosts share is that of a load balancer, which also reaches the new ones.
+    let shared = identity_of(args, &folder.nodes[0].node.host)?.names;
+    identity.names.retain(|name| shared.contains(name) && *name != newest.node.host.to_string());
     let mut written = Written::new();
     for node in new_nodes(args, args.node_id.unwrap_or(newest.node.id.saturating_add(1)))? {
         ensure!(!folder.has(&node.host), "{} already has a folder; leave it out", node.host);

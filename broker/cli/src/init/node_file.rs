@@ -10,7 +10,7 @@ const VOTERS: &str = "controller.quorum.voters";
 const RACK: &str = "broker.rack";
 const BOOTSTRAP_USERS: &str = "millrace.bootstrap.scram.users";
 /// Keys that differ between hosts, or on which the certificates and client settings depend.
-const DERIVED: [&str; 12] = [
+const DERIVED: [&str; 14] = [
     "node.id",
     "broker.id",
     "process.roles",
@@ -18,6 +18,8 @@ const DERIVED: [&str; 12] = [
     "listener.security.protocol.map",
     "ssl.keystore.location",
     "ssl.truststore.location",
+    "ssl.keystore.type",
+    "ssl.truststore.type",
     "super.users",
     ADVERTISED,
     VOTERS,
@@ -141,10 +143,14 @@ impl NodeFile {
             let key = key.trim();
             ensure!(
                 !DERIVED.contains(&key),
-                "--set cannot change {key}, which follows from the hosts, --racks and --port; \
-                 edit the written files instead"
+                "--set cannot change {key}, which follows from the hosts, their certificates, \
+                 --racks and --port; edit the written files instead"
             );
             ensure!(key != "log.dir", "log.dir would have no effect; set log.dirs");
+            ensure!(
+                key != "sasl.enabled.mechanisms" || value.contains("SCRAM-SHA-512"),
+                "the administrator logs in with SCRAM-SHA-512; add it to {key}"
+            );
             self.set(key, value.trim());
         }
         // `install.sh` reads this list and writes it into a systemd unit.

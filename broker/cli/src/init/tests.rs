@@ -128,6 +128,8 @@ fn bad_input_writes_nothing() {
         ("a --set num.partitions=many", "num.partitions"),
         ("a --set num.partitons=1", "num.partitons"),
         ("a --set node.id=7", "cannot change node.id"),
+        ("a --set ssl.keystore.type=JKS", "cannot change ssl.keystore.type"),
+        ("a --set sasl.enabled.mechanisms=SCRAM-SHA-256", "the administrator logs in"),
         ("a --node-id 7", "--add"),
         ("a --add", "--dir"),
     ] {
@@ -145,7 +147,8 @@ fn a_failure_half_way_leaves_nothing() {
 
 #[test]
 fn an_added_host_inherits_the_settings_and_changes_no_other_file() {
-    let home = Home::with("a b c --racks x,y,z --set log.dirs=/a,/b");
+    let home = Home::with("a b c --racks x,y,z --set log.dirs=/a,/b --alt-name lb");
+    home.init("--renew c --alt-name only-c").unwrap();
     home.assert_rejects("a b c", "already exists");
     home.assert_rejects("--add d", "--racks");
     home.assert_rejects("--add d c --racks x,y", "c already has a folder");
@@ -157,7 +160,7 @@ fn an_added_host_inherits_the_settings_and_changes_no_other_file() {
     assert_eq!((added.node_id, added.drives.dirs.len(), added.quorum.voters.len()), (4, 2, 3));
     assert_eq!(added.quorum.peer_advertised.unwrap().to_string(), "[fd00::4]:9093");
     assert!(added.access.bootstrap_users.is_empty());
-    assert_eq!(home.names("fd00__4"), ["fd00::4"]);
+    assert_eq!(home.names("fd00__4"), ["lb", "fd00::4"]);
 }
 
 #[test]
