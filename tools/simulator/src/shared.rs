@@ -19,6 +19,12 @@ pub struct Verdict {
     pub failure: Option<String>,
 }
 
+/// How many disk operations lie between two power cuts of a test. The full tier skips none.
+#[cfg(test)]
+pub fn crash_stride(in_gate: usize) -> usize {
+    if std::env::var_os("EVERY_CRASH_POINT").is_some() { 1 } else { in_gate }
+}
+
 pub fn text(text: &str) -> StrBytes {
     StrBytes::from_string(text.to_owned())
 }

@@ -9,7 +9,7 @@ use super::mutants::assert_caught;
 use super::sick_disks::within;
 use super::{STEP_TIMEOUT, Trio, on_cluster};
 use crate::batches::of_size;
-use crate::shared::{text, topic_name};
+use crate::shared::{crash_stride, text, topic_name};
 use crate::wire::Connection;
 use futures_lite::future::or;
 use protocol::messages::alter_replica_log_dirs_request::{
@@ -157,7 +157,8 @@ impl Change {
     }
 
     /// Repeats the change on each node in turn, with a later power cut each time, until it ends first.
-    fn cut_power_throughout(self, stride: usize) {
+    fn cut_power_throughout(self) {
+        let stride = crash_stride(STRIDE);
         on_cluster(1, TWO_DRIVES, async move |trio| {
             for round in 0.. {
                 let (index, operation) = (round % 3, (1 + round * stride) as u64);
@@ -182,32 +183,24 @@ impl Change {
 
 #[test]
 fn a_power_cut_in_the_creation_of_a_partition_loses_no_run() {
-    let scenario = || Change::Creation.cut_power_throughout(STRIDE);
+    let scenario = || Change::Creation.cut_power_throughout();
     scenario();
     assert_caught(Mutant::ExtentBeforeDriveCheckpoint, LOST, scenario);
 }
 
 #[test]
 fn a_power_cut_in_a_relocation_loses_no_run() {
-    Change::Relocation.cut_power_throughout(STRIDE);
+    Change::Relocation.cut_power_throughout();
 }
 
 #[test]
 fn a_power_cut_in_a_refill_loses_no_run() {
-    Change::Refill.cut_power_throughout(STRIDE);
+    Change::Refill.cut_power_throughout();
 }
 
 #[test]
 fn a_power_cut_in_a_change_of_the_shard_count_loses_no_run() {
-    Change::Resharding.cut_power_throughout(STRIDE);
-}
-
-#[test]
-#[ignore = "restarts a node hundreds of times"]
-fn a_power_cut_at_any_disk_operation_of_a_change_loses_no_run() {
-    for change in [Change::Creation, Change::Relocation, Change::Refill, Change::Resharding] {
-        change.cut_power_throughout(1);
-    }
+    Change::Resharding.cut_power_throughout();
 }
 
 fn relocate_without_a_majority() {

@@ -5,7 +5,7 @@ use super::super::transactional::TransactionalProducer;
 use super::super::{single_records, stored, stubs, topics};
 use super::stage::{Layout, PAUSE, Sent, Stage, assert_caught};
 use crate::batches;
-use crate::shared::Verdict;
+use crate::shared::{Verdict, crash_stride};
 use checker::{OpKind, Outcome};
 use futures_util::future::join;
 use record::ProducerFields;
@@ -269,7 +269,7 @@ fn a_lost_run_is_restored_replaced_or_given_up_and_its_neighbour_keeps_everythin
 #[test]
 fn a_power_cut_while_a_run_is_settled_does_not_change_its_fate() {
     // A stub takes many operations, most of them for its checkpoint.
-    for (case, step) in [(PUT_BACK, 1), (BEFORE_V13, 4)] {
+    for (case, step) in [(PUT_BACK, 1), (BEFORE_V13, crash_stride(4))] {
         let crashes = (1..).step_by(step).take_while(|nth| {
             let verdict = case.play_with(1, Some(*nth));
             assert_eq!(verdict.failure, None, "{case:?} at operation {nth}");
