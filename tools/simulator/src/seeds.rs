@@ -92,11 +92,11 @@ pub fn main(command_line: impl Iterator<Item = OsString>) -> ExitCode {
         return run_regression_seeds(kept::ALL.iter());
     }
     if let Some(name) = &args.mutant {
-        let Some(mutant) = mutants::ALL.iter().find(|mutant| mutant.id.name() == name) else {
+        let Some(mutant) = runtime::Mutant::ALL.iter().find(|mutant| mutant.name() == name) else {
             println!("there is no mutant {name}");
             return ExitCode::FAILURE;
         };
-        mutants::choose(Some(mutant.id));
+        mutants::choose(Some(*mutant));
     }
     let (first, count) =
         args.seed.map_or((args.first, args.seeds.unwrap_or(SEEDS)), |seed| (seed, 1));
