@@ -35,6 +35,7 @@ pub struct Recovery {
     offers: Rc<SnapshotOffers>,
     adding: Rc<AddingReplicas>,
     announcer: Rc<OfflineAnnouncer>,
+    drive_failures: Rc<DriveFailures>,
     /// Keeps alive the parts that only events and peer calls reach.
     #[cfg_attr(not(test), expect(dead_code, reason = "it only owns them"))]
     driven: Vec<Rc<dyn Any>>,
@@ -76,11 +77,11 @@ impl Recovery {
                 OfflineMonitor::new(cluster, &announcer),
                 Rebuilder::new(cluster, &copier, &Refill::new(replicas, &leftovers)),
                 RunSurveyor::new(cluster),
-                DriveFailures::new(replicas, &offline),
                 Relocator::new(replicas, &leftovers),
                 partition_copier.clone(),
                 offers.clone(),
             ],
+            drive_failures: DriveFailures::new(replicas, &offline),
             drive_contents: DriveContents::new(replicas),
             remote_logs: partition_copier.remote_logs.clone(),
             requests: (replicas.shard.id == METADATA_SHARD)
@@ -102,6 +103,12 @@ impl Recovery {
         if let Some(requests) = self.requests.clone() {
             task::spawn(Class::Background, requests.run_request_loop()).detach();
         }
+    }
+
+    /// Moves the spill logs that have to take replayed batches off failed drives. A flush that fails
+    /// is retried later, but during startup it would stop the node.
+    pub async fn restart_spills(&self) {
+        self.drive_failures.restart_spills().await;
     }
 
     #[cfg(test)]

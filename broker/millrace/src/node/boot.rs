@@ -386,6 +386,7 @@ async fn coordinate_boot(
         shard.on(to, |there| async move {
             there.replicas.extent_replay.wait_loaded().await?;
             there.cluster.startup.groups_ready().await?;
+            there.recovery.restart_spills().await;
             there.replicas.extent_replay.finish().await.map_err(BootError::from)
         })
     });

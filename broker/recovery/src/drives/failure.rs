@@ -98,7 +98,7 @@ impl DriveFailures {
 
     /// Restarts the spill logs of failed drives on other drives, at their last sync. The WAL has
     /// what follows, and other replicas have what precedes.
-    async fn restart_spills(&self) {
+    pub(crate) async fn restart_spills(&self) {
         let mut partitions = self.spills.partitions();
         partitions.retain(|partition| self.spill_to_restart(partition).is_some());
         if partitions.is_empty() {
