@@ -59,6 +59,7 @@ impl Recovery {
         let unused_spills = UnusedSpills::new(replicas);
         let leftovers = Leftovers::new(replicas, &unused_spills);
         let quorum = QuorumSurveyor::new(cluster, &paged);
+        let drive_failures;
         Recovery {
             driven: vec![
                 QuorumRebuilder::new(cluster, &quorum),
@@ -77,11 +78,15 @@ impl Recovery {
                 OfflineMonitor::new(cluster, &announcer),
                 Rebuilder::new(cluster, &copier, &Refill::new(replicas, &leftovers)),
                 RunSurveyor::new(cluster),
+                {
+                    drive_failures = DriveFailures::new(replicas, &offline);
+                    drive_failures.clone()
+                },
                 Relocator::new(replicas, &leftovers),
                 partition_copier.clone(),
                 offers.clone(),
             ],
-            drive_failures: DriveFailures::new(replicas, &offline),
+            drive_failures,
             drive_contents: DriveContents::new(replicas),
             remote_logs: partition_copier.remote_logs.clone(),
             requests: (replicas.shard.id == METADATA_SHARD)

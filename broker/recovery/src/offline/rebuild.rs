@@ -337,6 +337,10 @@ impl Rebuilder {
         log.go_online(&lock, &self.spills).await?;
         self.shard.metrics.replicas_rebuilt.add(1);
         tracing::warn!(dir = %partition.dir().display(), "replica was rebuilt and is online again");
+        // Until a checkpoint lists it as online, a start needs the drive of the spill log too.
+        if self.shard.node.drives.is_several() && self.is_only_replica(partition) {
+            self.checkpointer.checkpoint(&lock).await?;
+        }
         Ok(())
     }
 }

@@ -100,6 +100,13 @@ fn a_node_recovers_alone_without_a_drive_and_gets_its_runs_back_with_it() {
 }
 
 #[test]
+fn a_rebuilt_single_replica_no_longer_needs_the_drive_of_its_spill_log() {
+    const REBUILD: &[Step] = &[Mount("A"), AwaitOffline("A", false)];
+    const STEPS: &[Step] = &[LoseOtherDrive, Start("A"), Readable(0), Mount("A")];
+    assert_eq!(Script(1, 2, &[SPILL, REBUILD, STEPS]).play(1).failure, None);
+}
+
+#[test]
 fn the_scripts_catch_the_mutants_of_lost_ranges() {
     let mutants = [
         (Mutant::BlankBatchServed, "a lost run is served", RESTARTED),

@@ -32,6 +32,8 @@ pub enum Step {
     Start(Nodes),
     /// Starts `A` as after `millrace recover`, while a drive is unmounted.
     StartAlone,
+    /// Once the last unmounted drive is back with its WAL copy, `A` crashes and loses the other one.
+    LoseOtherDrive,
     /// Removes all runs from the segment.
     Truncate(Nodes),
     Corrupt(Nodes, usize),
@@ -149,6 +151,13 @@ impl Player<'_> {
             Stop(names) => stage.stop(&self.nodes(names)).await,
             Start(names) => stage.start(&self.nodes(names)),
             StartAlone => self.start_alone(),
+            LoseOtherDrive => {
+                sleep(REBUILD_TIME).await;
+                stage.cut_power(&self.nodes("A")).await;
+                let dirs = drives::dirs(&cluster.plan);
+                let other = dirs[usize::from(self.drive.starts_with(dirs[0]))];
+                self.on_disks("A", |it| it.move_dir(other, "/away").expect("it is mounted"));
+            }
             Truncate(names) => {
                 for node in self.nodes(names) {
                     self.segment = stage.remove_run(node, &self.runs[0].header());
