@@ -417,9 +417,9 @@ fn flip_in_segments(cluster: &Cluster, node: &NodeHandle) -> Option<After> {
     let below = |bound| cluster.below(bound);
     let flips = (0..1 + below(3)).filter_map(|_| corruption::flip_a_batch(node, &below));
     // A reassignment gives up records that are corrupt on all its sources, then deletes the
-    // sources.
+    // sources. A move between drives copies a flipped bit to a file in which it is never undone.
     let mut movable = cluster.partitions.borrow().clone();
-    movable.retain(|_| cluster.with(Kind::Reassigner));
+    movable.retain(|_| cluster.with(Kind::Reassigner) || drives::has_several(cluster));
     let before: Vec<Stored> = movable.iter().map(|at| Stored::read(node, at)).collect();
     let mut flips: Vec<BitFlip> = flips.collect();
     let mut partitions = movable.iter().zip(&before);
