@@ -47,7 +47,6 @@ fn upgrade(deployment: &mut Deployment, new: &Path, back_to: Option<&Path>) -> R
         load.wait_for_progress()?;
         println!("{NODES} nodes of the old build serve format version {old_version}");
         if let Some(old) = back_to {
-            deployment.settings += "millrace.extent.min.bytes=229376\n";
             let settings = deployment.settings.clone();
             deployment.settings += "millrace.format.auto.finalize=false\n";
             replace_all(deployment, &load, new, old_version)?;

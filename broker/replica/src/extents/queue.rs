@@ -114,17 +114,11 @@ impl ExtentQueues {
             _ => return false,
         };
         // An older release looks for every extent on the first drive.
-        let suits_drives = !self.shard.node.drives.is_several()
-            || (image.format_version() >= FormatVersion::V13 && self.are_requested());
+        let suits_drives =
+            !self.shard.node.drives.is_several() || image.format_version() >= FormatVersion::V13;
         image.format_version() >= format
             && self.shard.node.config.extent_bytes_min.is_some()
             && suits_drives
-    }
-
-    /// With several drives, extents are not the default. The simulator always tests them.
-    fn are_requested(&self) -> bool {
-        cfg!(simulation)
-            || self.shard.node.config.values.set_value("millrace.extent.min.bytes").is_some()
     }
 
     /// Whether the partition can take an extent now.

@@ -116,12 +116,7 @@ impl Node<'_> {
             "{} in small batches (written {writes} times)",
             rate(bandwidth / writes as f64)
         );
-        let is_set = self.config.values.set_value("millrace.extent.min.bytes").is_some();
         let large = match self.config.extent_bytes_min {
-            Some(bytes) if self.used().len() > 1 && !is_set => format!(
-                "{} in large batches (written once, if you set millrace.extent.min.bytes={bytes})",
-                rate(bandwidth)
-            ),
             Some(_) => format!("{} in large batches (written once)", rate(bandwidth)),
             None => "the same in large batches".to_owned(),
         };
