@@ -38,7 +38,7 @@ pub struct Args {
     /// Accept the plan without a question
     #[arg(long)]
     allow_data_loss: bool,
-    /// Let partitions of which neither a replica nor an upload survives begin again, empty
+    /// Restart a partition empty, at offset 0, if it has no surviving replica or upload
     #[arg(long)]
     recreate_empty: bool,
     /// Continue partitions from their surviving replicas even if the object store cannot be read
@@ -111,7 +111,7 @@ fn check_cluster(connected: Option<String>, of_data_dir: Option<String>) -> Resu
 fn confirm(args: &Args) -> Result<()> {
     let connect = &args.connect;
     if args.allow_data_loss {
-        return connect.confirm(&format!("give up nodes {}", list(&args.lost_nodes)));
+        return connect.confirm(&format!("give up node(s) {}", list(&args.lost_nodes)));
     }
     if connect.output != Output::Json
         && stdin().is_terminal()

@@ -121,12 +121,12 @@ pub fn show(plan: &Value, nodes: &str) -> Result<()> {
     if let Some(quorum) = plan.get("quorum") {
         let [source, voter, kept] = ["source", "voter", "survivors"].map(|key| cell(&quorum[key]));
         print_line(format!(
-            "the metadata quorum is rebuilt on node {voter} from the metadata of node {source}, and \
-             keeps nodes {kept}; metadata changes that none of them has received are lost"
+            "the metadata quorum will be rebuilt on node {voter} from the metadata of node \
+             {source}, keeping node(s) {kept}; metadata changes that no survivor has will be lost"
         ));
     }
     if partitions.is_empty() {
-        print_line(format!("no partition is left without a majority by nodes {nodes}"));
+        print_line(format!("no partition needs node(s) {nodes} for its majority"));
         if plan["quorum"].is_null() {
             print_line("this plan loses no records");
         }
@@ -161,13 +161,13 @@ pub fn show(plan: &Value, nodes: &str) -> Result<()> {
     if let Some(sentence) = forgotten_ids(plan) {
         print_line(sentence);
     }
-    print_line(format!("nodes {nodes} can never rejoin with their data directories"));
+    print_line(format!("the data directories of node(s) {nodes} can never rejoin the cluster"));
     Ok(())
 }
 
 pub fn summarize(report: &Value, nodes: &str) {
     let continued = count(report, "continues") + count(report, "recreated");
-    print_line(format!("nodes {nodes} are expelled, and {continued} partitions have continued"));
+    print_line(format!("expelled node(s) {nodes}, and recovered {continued} partition(s)"));
     let number = |key: &str| report[key].as_u64().unwrap_or(0);
     let (lacking, regaining) = (number("lacking_replicas"), number("regaining_replicas"));
     if regaining > 0 {
@@ -180,7 +180,7 @@ pub fn summarize(report: &Value, nodes: &str) {
         ));
     }
     if count(report, "lost") > 0 {
-        note("to let the partitions of which nothing survives begin again, add --recreate-empty");
+        note("to restart the lost partitions at offset 0, add --recreate-empty");
     }
 }
 
