@@ -45,7 +45,7 @@ def describe(at: str) -> tuple[int, dict[str, str]]:
 
 def migrate(reader: Reader, source: str, target: str, produced: list[str]) -> None:
     """Steps 1 to 4, with a producer and a consumer that run until step 2."""
-    reader.follow("1. Start the mirror")
+    reader.follow("1. Start MirrorMaker")
     eventually(lambda: expect_records(run(BINARY, "consume", "orders", "-b", target), *produced))
     produced.append(lines(f"while-mirroring-{source}", 300))
     run(BINARY, "produce", "orders", "-b", source, stdin=produced[-1])
