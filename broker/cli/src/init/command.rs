@@ -47,6 +47,7 @@ fn create(args: &Args) -> Result<Written> {
         args.hosts.len() != 2,
         "two hosts are no safer than one, since a write needs both; name one, or at least three"
     );
+    check_reachable(&Vec::from_iter(&args.hosts))?;
     let nodes = new_nodes(args, 1)?;
     let voters = choose_voters(&nodes);
     // Clusters that share an authority must not accept each other's nodes.
@@ -68,7 +69,7 @@ fn create(args: &Args) -> Result<Written> {
         if file.is_voter() {
             file.set(&users_key, &users);
         }
-        file.customize(&args.set)?;
+        file.customize(&args.set, nodes.len())?;
         let identity = Identity::new(&node_name)?;
         let store = issue(args, &issuer, identity, &node.host, &trusted)?;
         let own = host_files(&file, &store, &trusted).into_iter();
@@ -93,6 +94,8 @@ fn add(args: &Args) -> Result<Written> {
         newest.node.rack.is_none() || !args.racks.is_empty(),
         "the other hosts have racks; name the rack of each new host with --racks"
     );
+    let hosts = Vec::from_iter(folder.nodes.iter().map(|it| &it.node.host).chain(&args.hosts));
+    check_reachable(&hosts)?;
     let mut identity = identity_of(args, &newest.node.host)?;
     // A name that the hosts share is that of a load balancer, which also reaches the new ones.
     let shared = identity_of(args, &folder.nodes[0].node.host)?.names;
@@ -104,7 +107,7 @@ fn add(args: &Args) -> Result<Written> {
             bail!("{} already has node.id {}; choose another --node-id", other.node.host, node.id);
         }
         let mut file = newest.for_added(&node);
-        file.customize(&args.set)?;
+        file.customize(&args.set, hosts.len())?;
         written.push((file, issue(args, &issuer, identity.clone(), &node.host, &trusted)?));
     }
     for (file, store) in &written {
@@ -142,6 +145,16 @@ fn renew(args: &Args) -> Result<Written> {
     let stores = written.iter().map(|(file, store)| (&file.node.host, store.pem.as_str()));
     folder.replace_key_stores(&stores.collect::<Vec<_>>())?;
     Ok(written)
+}
+
+fn check_reachable(hosts: &[&Host]) -> Result<()> {
+    match hosts.iter().find(|host| hosts.len() > 1 && host.is_loopback()) {
+        Some(host) => bail!(
+            "other hosts cannot reach {host}; a cluster of several hosts needs the name or address \
+             that each has on the network"
+        ),
+        None => Ok(()),
+    }
 }
 
 fn new_nodes(args: &Args, first_id: u32) -> Result<Vec<Node>> {

@@ -13,6 +13,13 @@ impl Host {
         if self.0.contains(':') { format!("[{self}]:{port}") } else { format!("{self}:{port}") }
     }
 
+    /// Whether every machine takes this for itself.
+    pub fn is_loopback(&self) -> bool {
+        let name = self.0.strip_suffix(".localdomain").unwrap_or(&self.0);
+        matches!(name.rsplit('.').next(), Some("localhost" | "ip6-localhost" | "ip6-loopback"))
+            || name.parse::<IpAddr>().is_ok_and(|it| it.is_loopback())
+    }
+
     /// Has no colon, which `scp` and `tar` take for the end of a host name.
     pub fn folder_name(&self) -> String {
         self.0.replace(':', "_")

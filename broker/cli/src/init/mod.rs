@@ -5,6 +5,7 @@ mod command;
 mod folder;
 mod host;
 mod node_file;
+mod overrides;
 #[cfg(test)]
 mod tests;
 

@@ -1,31 +1,15 @@
 //! A host's `server.properties`, and the choice of a new cluster's voters.
 
 use super::host::Host;
-use anyhow::{Context, Result, ensure};
-use config::Loader;
+use super::overrides;
+use anyhow::{Context, Result, bail, ensure};
+use config::{Endpoint, Loader, NodeConfig};
 use provisioning::{CLIENT_LISTENER, Settings, node_security, properties_text, settings};
 
-const ADVERTISED: &str = "advertised.listeners";
-const VOTERS: &str = "controller.quorum.voters";
-const RACK: &str = "broker.rack";
-const BOOTSTRAP_USERS: &str = "millrace.bootstrap.scram.users";
-/// Keys that differ between hosts, or on which the certificates and client settings depend.
-const DERIVED: [&str; 14] = [
-    "node.id",
-    "broker.id",
-    "process.roles",
-    "listeners",
-    "listener.security.protocol.map",
-    "ssl.keystore.location",
-    "ssl.truststore.location",
-    "ssl.keystore.type",
-    "ssl.truststore.type",
-    "super.users",
-    ADVERTISED,
-    VOTERS,
-    RACK,
-    BOOTSTRAP_USERS,
-];
+pub const ADVERTISED: &str = "advertised.listeners";
+pub const VOTERS: &str = "controller.quorum.voters";
+pub const RACK: &str = "broker.rack";
+pub const BOOTSTRAP_USERS: &str = "millrace.bootstrap.scram.users";
 
 #[derive(Clone)]
 pub struct Node {
@@ -137,21 +121,13 @@ impl NodeFile {
     }
 
     /// Applies the pairs of `--set`, and checks the result as far as that needs no host.
-    pub fn customize(&mut self, pairs: &[String]) -> Result<()> {
+    /// `hosts` is the size of the cluster.
+    pub fn customize(&mut self, pairs: &[String], hosts: usize) -> Result<()> {
         for pair in pairs {
             let (key, value) = pair.split_once('=').context("--set takes KEY=VALUE")?;
-            let key = key.trim();
-            ensure!(
-                !DERIVED.contains(&key),
-                "--set cannot change {key}, which follows from the hosts, their certificates, \
-                 --racks and --port; edit the written files instead"
-            );
-            ensure!(key != "log.dir", "log.dir would have no effect; set log.dirs");
-            ensure!(
-                key != "sasl.enabled.mechanisms" || value.contains("SCRAM-SHA-512"),
-                "the administrator logs in with SCRAM-SHA-512; add it to {key}"
-            );
-            self.set(key, value.trim());
+            let (key, value) = (key.trim(), value.trim());
+            overrides::check(key, value, hosts)?;
+            self.set(key, value);
         }
         // `install.sh` reads this list and writes it into a systemd unit.
         let is_plain = |c: char| c.is_ascii_alphanumeric() || "/._-".contains(c);
@@ -165,7 +141,30 @@ impl NodeFile {
         let mut literal = self.settings.clone();
         literal.retain(|(_, value)| !value.contains("${"));
         let loaded = Loader { strict: true, ..Loader::default() }.load(&properties_text(&literal));
-        loaded.map(drop).map_err(|error| anyhow::anyhow!("{error}"))
+        self.check_ports(&loaded.map_err(|error| anyhow::anyhow!("{error}"))?.0)
+    }
+
+    /// Checks that each HTTP service has a port of its own.
+    fn check_ports(&self, config: &NodeConfig) -> Result<()> {
+        let clients = config.listeners.iter().map(|it| ("the port for clients", it.bind.clone()));
+        let peers = config.quorum.peer_listener.clone().map(|it| ("the port between nodes", it));
+        let mut taken = Vec::from_iter(clients.chain(peers));
+        for (key, value) in self.settings.iter().filter(|it| it.0.ends_with(".listen")) {
+            let Some(own) = Endpoint::parse(value).filter(|it| it.port != 0) else { continue };
+            let overlaps = |it: &Endpoint| {
+                it.port == own.port
+                    && (it.host == own.host || it.is_wildcard() || own.is_wildcard())
+            };
+            if let Some((other, _)) = taken.iter().find(|it| overlaps(&it.1)) {
+                bail!(
+                    "{key} and {other} would both use port {}; move one of them, as with \
+                     --set {key}=HOST:PORT",
+                    own.port
+                );
+            }
+            taken.push((key, own));
+        }
+        Ok(())
     }
 
     pub fn text(&self) -> String {

@@ -138,6 +138,59 @@ fn bad_input_writes_nothing() {
 }
 
 #[test]
+fn no_two_services_share_a_port() {
+    let home = Home::new();
+    home.assert_rejects("a --port 9643", "the port between nodes would both use port 9644");
+    home.assert_rejects("a --port 9644", "the port for clients would both use port 9644");
+    home.assert_rejects("a --set millrace.console.listen=0.0.0.0:9644", "and millrace.metrics");
+    home.assert_rejects("a --set millrace.shard.direct.listeners=SASL_SSL", "cannot change");
+    home.init("a --port 9643 --set millrace.metrics.listen=127.0.0.1:9700").unwrap();
+    home.assert_rejects("--add b --set millrace.gateway.listen=127.0.0.1:9700", "port 9700");
+    home.init("--add b --set millrace.gateway.listen=10.0.0.2:9700").unwrap();
+}
+
+#[test]
+fn only_a_single_host_may_be_a_loopback_address() {
+    for host in ["LocalHost.", "x.localhost", "localhost.localdomain", "127.0.1.1", "::1"] {
+        Home::new().assert_rejects(&format!("a b {host}"), "other hosts cannot reach");
+    }
+    Home::with("localhost").assert_rejects("--add b", "cannot reach localhost");
+    Home::with("a --alt-name localhost").assert_rejects("--add ::1", "cannot reach ::1");
+}
+
+#[test]
+fn no_setting_turns_security_off_or_locks_the_administrator_out() {
+    let home = Home::new();
+    for (pair, reason) in [
+        ("ssl.client.auth=none", "must stay required"),
+        ("ssl.client.auth=${env:AUTH}", "must stay required"),
+        ("listener.name.controller.ssl.client.auth=requested", "must stay required"),
+        ("ssl.endpoint.identification.algorithm=", "must stay https"),
+        ("millrace.peer.security.optional=true", "only with TLS"),
+        ("authorizer.class.name=", "need ACLs"),
+        ("allow.everyone.if.no.acl.found=true", "need ACLs"),
+        ("listener.name.controller.ssl.truststore.location=/x", "cannot change"),
+        ("listener.name.sasl_ssl.ssl.client.auth=required", "the administrator"),
+        ("listener.name.sasl_ssl.sasl.enabled.mechanisms=PLAIN", "the administrator"),
+    ] {
+        home.assert_rejects(&format!("a --set {pair}"), reason);
+    }
+    home.init("a --set ssl.client.auth=required --set listener.name.http.ssl.client.auth=none")
+        .unwrap();
+}
+
+#[test]
+fn replicas_do_not_outnumber_the_hosts() {
+    let (home, three) = (Home::new(), "--set default.replication.factor=3");
+    home.assert_rejects(&format!("a {three}"), "hosts, which is 1");
+    home.assert_rejects("a --set default.replication.factor=0", "at least 1");
+    home.assert_rejects("a b c --set min.insync.replicas=4", "hosts, which is 3");
+    home.init("a").unwrap();
+    home.assert_rejects(&format!("--add b {three}"), "hosts, which is 2");
+    home.init(&format!("--add b c {three}")).unwrap();
+}
+
+#[test]
 fn a_failure_half_way_leaves_nothing() {
     let home = Home::new();
     let files = ["a", "a/b"].map(|name| (PathBuf::from(name), String::new()));
