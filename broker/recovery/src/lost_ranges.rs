@@ -64,9 +64,12 @@ impl LostRangeMonitor {
             let Some(first) = ranges.next() else { continue };
             let more = if ranges.next().is_some() { ", and later ones," } else { "" };
             let (base, end) = (first.base_offset, first.end_offset);
+            // The range's end is no place to resume: reads may find any of its batches elsewhere.
             let message = format!(
-                "offsets {base} to {} of {name}{more} are lost; bring back a drive that has them, \
-                 or move the consumers that fail there to offset {end}",
+                "offsets {base} to {} of {name}{more} are lost on this replica, but another \
+                 replica or a stray may still serve some; start all replicas, and bring back any \
+                 drive that has the records; as a last resort, skip only the offsets whose reads \
+                 fail with CORRUPT_MESSAGE",
                 end - 1
             );
             problems.report(PROBLEM_KIND, &name, message);

@@ -214,7 +214,9 @@ impl Case {
             Fate::Stub => {
                 stage.expect_lost(sent).await?;
                 let message = stage.problem("lost-records").await;
-                if !message.contains(&format!("offsets {0} to {0} of lost-0", sent.offset)) {
+                if !message.contains(&format!("offsets {0} to {0} of lost-0", sent.offset))
+                    || !message.contains("skip only the offsets whose reads fail")
+                {
                     return Err(format!("health reports {message}"));
                 }
             }
