@@ -11,6 +11,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use context::{CheckedClock, Images, Router, ShardContext, Sharded};
+use controller::health::CUT_CONNECTIONS;
 use futures_util::future::join_all;
 use metadata::{Image, METADATA_SHARD, NodeId};
 use replica::{Membership, ReplicaShard};
@@ -239,7 +240,7 @@ impl Prober {
             (format!("{me} to {id}"), message)
         };
         let cuts = self.cuts.borrow().outbound();
-        self.shard.node.warnings.replace("cut-connections", cuts.into_iter().map(warning));
+        self.shard.node.warnings.replace(CUT_CONNECTIONS, cuts.into_iter().map(warning));
     }
 
     /// The number of cuts to other brokers, for each node that is known to have some.

@@ -15,6 +15,8 @@ use crate::has_majority;
 pub const FULL_DISKS: &str = "full-disks";
 /// The kind under which a node reports the ids of the Raft groups that wait for records it has lost.
 pub const WAITING_GROUPS: &str = "waiting-groups";
+/// The kind under which a node warns that it cannot connect to nodes that others hear from.
+pub const CUT_CONNECTIONS: &str = "cut-connections";
 
 /// Whether a partition serves, and with all its replicas.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -12,5 +12,7 @@ mod intent;
 mod report;
 
 pub use assessment::{NodeState, Survey, assess};
-pub use availability::{Availability, FULL_DISKS, PartitionHealth, Replicas, WAITING_GROUPS};
+pub use availability::{
+    Availability, CUT_CONNECTIONS, FULL_DISKS, PartitionHealth, Replicas, WAITING_GROUPS,
+};
 pub use report::{Finding, Report, Summary};
