@@ -1,4 +1,4 @@
-//! Rewrites corrupt or missing segments from other replicas, and lost ranges also from strays.
+//! Rewrites corrupt or missing segments from other replicas, or else from strays.
 //!
 //! Lives on: the shard that owns the partition, on leaders and followers alike, in one background
 //! task that runs while repairs are pending. Meanwhile consumers are served from another replica
@@ -250,7 +250,7 @@ impl Repairer {
         self.shard.metrics.segments_repaired.add(1);
         tracing::warn!(
             dir = %partition.dir().display(), base_offset, bytes, took = ?began.elapsed(),
-            "a corrupt segment was repaired from another replica; check this node's disk"
+            "a corrupt segment was repaired; check this node's disk"
         );
         self.segment_errors.repair_if_corrupt(&partition);
         Ok(done)
@@ -304,7 +304,7 @@ impl Repairer {
         // A local record could outlive a tombstone that the other replicas have dropped.
         let may_be_stale = partition.log_summary().is_compacted
             && self.membership.has_other_replicas(partition.id);
-        let read = match self.reader.read_strays(partition, request).await.ok()? {
+        let read = match self.reader.read_strays(partition, request).await.ok().flatten() {
             Some(read) => read,
             None if may_be_stale => return None,
             None => log.read(request).await.ok()?,

@@ -222,6 +222,17 @@ pub const ALL: &[RegressionSeed] = &[
         Feature::WalRollback,
         Feature::Complete,
     ]),
+    nodes(9_000_004_117, "all replicas gave up their spill logs, which no rebuild read").with(&[
+        Feature::Scrubber,
+        Feature::Drives,
+        Feature::DriveSnapshot,
+        Feature::Extents,
+        Feature::LostRuns,
+        Feature::Progress,
+        Feature::Isr,
+        Feature::Watermarks,
+        Feature::Complete,
+    ]),
 ];
 
 impl RegressionSeed {

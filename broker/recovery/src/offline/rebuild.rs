@@ -1,9 +1,10 @@
 //! Brings offline replicas back online once their files work again.
 //!
 //! Lives on: every shard, one task. A rebuild reopens the segments at their last synced state and
-//! appends what follows: from other replicas up to the start of the spill log, then from the spill
-//! log. The replica keeps spilling meanwhile and switches over under the maintenance lock. A crash
-//! at any point restarts from the last checkpoint, which still describes an offline replica.
+//! appends what follows: from other replicas or strays up to the start of the spill log, then from
+//! the spill log. The replica keeps spilling meanwhile and switches over under the maintenance
+//! lock. A crash at any point restarts from the last checkpoint, which still describes an offline
+//! replica.
 //!
 //! Stale segments of a compacted log (`Purge`) are copied again from the start. One chunk does not
 //! show that the source has all their records, so they remain as an unconfirmed stray until the
@@ -252,7 +253,7 @@ impl Rebuilder {
         let (spill_start, mut corrupt_until) = (spill_start_from(&spill, end).await, None);
         if end >= spill_start {
             if let Some(lost_end) = blank_until(partition, &spill, end).await {
-                corrupt_until = self.take_from_strays(partition, &mut copied, lost_end).await?;
+                corrupt_until = self.take_lost(partition, &mut copied, lost_end).await;
             } else if let Err(error) = read_spill(&spill, &mut copied).await {
                 let spill_end = spill.summary().end_offset;
                 match self
@@ -277,13 +278,7 @@ impl Rebuilder {
             );
             copied.fill_gap(spill_start);
         } else {
-            while copied.end < spill_start && !copied.is_enough() && corrupt_until.is_none() {
-                let fetched =
-                    self.copier.fetch_from_any(partition.id, &mut copied, spill_start, ahead);
-                if let Fetched::CorruptUntil(until) = fetched.await? {
-                    corrupt_until = Some(until);
-                }
-            }
+            corrupt_until = self.take_gap(partition, &mut copied, spill_start, ahead).await?;
         }
         let (batches, aborted) = self.copier.drain(partition, &mut copied).await;
         log.append(&batches, &aborted).await?;
@@ -298,23 +293,69 @@ impl Rebuilder {
         Ok(())
     }
 
+    /// Adds the next batches before the spill log to `copied`. Returns how far the following ones
+    /// are missing, if they are.
+    async fn take_gap(
+        &self,
+        partition: &Partition,
+        copied: &mut CopyBuffer,
+        spill_start: i64,
+        ahead: &mut Option<Pipeline>,
+    ) -> Result<Option<i64>, CopyError> {
+        while copied.end < spill_start && !copied.is_enough() {
+            let error =
+                match self.copier.fetch_from_any(partition.id, copied, spill_start, ahead).await {
+                    Ok(Fetched::Bytes(_)) => continue,
+                    Ok(Fetched::CorruptUntil(until)) => return Ok(Some(until)),
+                    Err(stale @ CopyError::Stale { .. }) => return Err(stale),
+                    Err(error) => error,
+                };
+            // All replicas may be offline, and have given up the spill logs with these batches.
+            let lost = partition.state().lost_ranges().at(copied.end);
+            if let Some(lost) = lost {
+                return Ok(self
+                    .take_lost(partition, copied, lost.end_offset.min(spill_start))
+                    .await);
+            }
+            self.take_from_strays(partition, copied, spill_start).await;
+            return if copied.end > copied.written { Ok(None) } else { Err(error) };
+        }
+        Ok(None)
+    }
+
     /// Adds the next batches of a lost range to `copied`, or returns how far they are missing. The
     /// repair asks the other replicas later: they may be offline and waiting for the same records.
+    async fn take_lost(
+        &self,
+        partition: &Partition,
+        copied: &mut CopyBuffer,
+        offset_end: i64,
+    ) -> Option<i64> {
+        let offset = copied.end;
+        self.take_from_strays(partition, copied, offset_end).await;
+        if copied.end > offset {
+            return None;
+        }
+        let until = self.reader.skippable_until(partition, offset..offset_end).await;
+        Some(until.ok().filter(|until| *until > offset).unwrap_or(offset_end))
+    }
+
+    /// Adds the next batches to `copied`, if a stray has them.
     async fn take_from_strays(
         &self,
         partition: &Partition,
         copied: &mut CopyBuffer,
         offset_end: i64,
-    ) -> Result<Option<i64>, CopyError> {
-        let invalid = |error: &dyn std::fmt::Display| CopyError::Invalid(format!("stray: {error}"));
-        let offset = copied.end;
-        let request =
-            ReadRequest { offset, bytes_max: READ_BYTES, min_one_batch: true, offset_end };
+    ) {
+        let request = ReadRequest {
+            offset: copied.end,
+            bytes_max: READ_BYTES,
+            min_one_batch: true,
+            offset_end,
+        };
         if let Ok(Some(read)) = self.reader.read_strays(partition, request).await {
-            return copied.take(&read.bytes, offset_end).map(|()| None).map_err(|it| invalid(&it));
+            copied.take(&read.bytes, offset_end).expect("the search has verified the batches");
         }
-        let until = self.reader.skippable_until(partition, offset..offset_end).await;
-        Ok(Some(until.ok().filter(|until| *until > offset).unwrap_or(offset_end)))
     }
 
     fn is_only_replica(&self, partition: &Partition) -> bool {

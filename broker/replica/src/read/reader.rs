@@ -38,7 +38,7 @@ use crate::read::fallback::OtherSources;
 use crate::read::part::{Read, ReadError, ReadLimits, ReadPart, ReadResult};
 use crate::read::segment_errors::SegmentErrors;
 use crate::read::stored_read::StoredRead;
-use crate::read::strays::{first_in_strays, select};
+use crate::read::strays::{first_in_former_logs, first_in_strays, select};
 use crate::spill::access::rejects_as_offline;
 
 /// Reads committed batches.
@@ -302,24 +302,29 @@ impl PartitionReader {
             return Err(ReadError::Storage);
         }
         match self.read_files(partition, request).await {
-            Err(failed @ (ReadError::Corrupt | ReadError::Storage)) => {
+            // Other offsets must fail, or a stray would pass for the proof that it is redundant.
+            Err(failed @ (ReadError::Corrupt | ReadError::Storage))
+                if partition.state().lost_ranges().at(request.offset).is_some() =>
+            {
                 self.read_strays(partition, request).await?.ok_or(failed)
             }
             read => read,
         }
     }
 
-    /// Reads a lost range from the node's strays; `None` if they lack the requested offset.
+    /// Reads committed batches from the node's strays; `None` if they lack the requested offset.
     pub fn read_strays<'a>(
         &'a self,
         partition: &'a Partition,
         request: ReadRequest,
     ) -> LocalBoxFuture<'a, Result<Option<ReadBatches>, ReadError>> {
         Box::pin(async move {
-            let Some(lost) = partition.state().lost_ranges().at(request.offset) else {
-                return Ok(None);
+            let (node, offsets) = (&self.shard.node, request.offset..request.offset_end);
+            let lost = partition.state().lost_ranges().at(request.offset);
+            let found = match lost {
+                Some(lost) => first_in_strays(node, partition, lost.offsets()).await?,
+                None => first_in_former_logs(node, partition, offsets).await?,
             };
-            let found = first_in_strays(&self.shard.node, partition, lost.offsets()).await?;
             Ok(select(&found, request))
         })
     }

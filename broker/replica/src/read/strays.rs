@@ -1,7 +1,7 @@
-//! Reads lost ranges from the node's strays, which may have their last copy.
+//! Reads from the node's strays, which may have the last copy of committed batches.
 //!
 //! Lives on: the shard that owns the partition. Nothing is cached: an operator may add a stray at
-//! any time, and only reads of a lost range come here.
+//! any time, and only reads that have failed elsewhere come here.
 
 use std::path::PathBuf;
 
@@ -16,6 +16,9 @@ use runtime::{Mutant, fs};
 use crate::partitions::partition::Partition;
 use crate::read::part::ReadError;
 use crate::spill::directory::partition_of_spill;
+
+/// Ends the name under which an operator puts a replica's directory back.
+const RESTORED_SUFFIX: &str = ".restored-stray";
 
 /// The partition index in the directory name of a stray.
 pub fn index_of_stray(name: &str) -> Option<i32> {
@@ -34,9 +37,18 @@ pub async fn find_in_strays(
     id: PartitionId,
     range: LostRange,
 ) -> Result<FoundBatches, ReadError> {
+    find_among(node, id, range, |_| true).await
+}
+
+async fn find_among(
+    node: &NodeContext,
+    id: PartitionId,
+    range: LostRange,
+    accepts: fn(&str) -> bool,
+) -> Result<FoundBatches, ReadError> {
     let start = |found: &FoundBatches| found.first().map_or(i64::MAX, |it| it.0.base_offset);
     let (mut first, mut failed) = (Vec::new(), None);
-    for dir in strays_named_like(node, id).await.or(Err(ReadError::Storage))? {
+    for dir in strays_named_like(node, id, accepts).await.or(Err(ReadError::Storage))? {
         let found = match owner_of_dir(&dir).await {
             Ok(DirOwner::Topic(topic)) if topic == id.topic.0 => lost_batches_in(&dir, range).await,
             owner => owner.map(|_| Vec::new()),
@@ -53,9 +65,14 @@ pub async fn find_in_strays(
     failed.map_or(Ok(first), Err)
 }
 
-async fn strays_named_like(node: &NodeContext, id: PartitionId) -> std::io::Result<Vec<PathBuf>> {
-    let is_stray =
-        |name: &str| name.ends_with(STRAY_DIR_SUFFIX) && index_of_stray(name) == Some(id.index);
+async fn strays_named_like(
+    node: &NodeContext,
+    id: PartitionId,
+    accepts: fn(&str) -> bool,
+) -> std::io::Result<Vec<PathBuf>> {
+    let is_stray = |name: &str| {
+        name.ends_with(STRAY_DIR_SUFFIX) && index_of_stray(name) == Some(id.index) && accepts(name)
+    };
     let mut strays = Vec::new();
     for drive in node.drives.online() {
         for parent in [drive.path.clone(), private_dir(&drive.path)] {
@@ -82,6 +99,30 @@ pub(super) async fn first_in_strays(
         }
     }
     Ok(Vec::new())
+}
+
+/// The first batches of `offsets` in a former log of this replica: a spill log that it has given up,
+/// or a directory that an operator has restored. Other strays may be of a history that was rolled
+/// back, in which the same leader epochs had other records.
+pub(super) async fn first_in_former_logs(
+    node: &NodeContext,
+    partition: &Partition,
+    offsets: std::ops::Range<i64>,
+) -> Result<FoundBatches, ReadError> {
+    let range = {
+        let state = partition.state();
+        let may_take = offsets.start >= state.purge().offset() && !Mutant::StrayNotRead.is_on();
+        let Some(epoch) = state.epochs().epoch_of(offsets.start).filter(|_| may_take) else {
+            return Ok(Vec::new());
+        };
+        let (_, epoch_end) = state.epochs().end_offset_for(epoch, state.high_watermark());
+        LostRange::from((offsets.start, offsets.end.min(epoch_end), epoch))
+    };
+    let is_former_log = |name: &str| {
+        let spill = name.rsplit_once('.').and_then(|(source, _)| partition_of_spill(source));
+        spill.is_some() || name.ends_with(RESTORED_SUFFIX)
+    };
+    find_among(node, partition.id, range, is_former_log).await
 }
 
 /// The batches that a read returns; `None` unless the first one contains its offset.

@@ -13,7 +13,7 @@ const RESTART: &[Step] = &[Stop(ALL), Start(ALL)];
 const NO_DRIVES: &[Step] = &[Unmount(ALL), Start(ALL), Reported];
 const ONE_DRIVE_AWAY: &[Step] = &[Truncate("AB"), Unmount("C"), Start(ALL)];
 const SPILL: &[Step] = &[Write, Corrupt("A", 0), Unmount("A"), AwaitOffline("A", true), Spill];
-const READ_ERROR: &[Step] = &[FailReads(ALL), Start(ALL), Reported, AllowReads(ALL), Whole];
+const READ_ERROR: &[Step] = &[FailReads(ALL), Start(ALL), Reported, ClearFaults(ALL), Whole];
 /// Run 0 blocks the repair of the segment, so only the stray has the other runs.
 const PARTLY_RESTORED: &[Step] =
     &[Corrupt(ALL, 0), Truncate(ALL), Start(ALL), ALL_LOST, Restore(ALL, 0), Lost(&[0])];
@@ -41,6 +41,15 @@ const ALL_DRIVES_RETURN: Script =
 const UNREADABLE: Script = Script(3, 1, &[CRASH, READ_ERROR]);
 const REPLACED: Script = Script(1, 2, &[CRASH, NO_DRIVES, &[Replace("A"), Discard]]);
 const SPILLED: Script = Script(1, 2, &[SPILL, &[Mount("A"), Whole]]);
+/// Only the spill logs have the last batches, and every replica gives up its own.
+const SPILLS_GIVEN_UP: Script = Script(
+    3,
+    2,
+    &[
+        &[Write, FailDirectory(ALL), Stop(ALL), UnmountOther(ALL), ClearFaults(ALL)],
+        &[Start(ALL), Wait, Mount(ALL), Whole],
+    ],
+);
 const WITHOUT_MAJORITY: Script = Script(
     5,
     2,
@@ -68,6 +77,9 @@ const SCRIPTS: &[Script] = &[
     UNREADABLE,
     REPLACED,
     SPILLED,
+    SPILLS_GIVEN_UP,
+    // The stray also has the checkpointed batches before the lost range.
+    Script(1, 1, &[&[Write], RESTART, CRASH, &[Truncate("A"), Start("A"), Restore("A", 0), Whole]]),
     WITHOUT_MAJORITY,
     Script(
         3,
@@ -102,7 +114,8 @@ fn a_node_recovers_alone_without_a_drive_and_gets_its_runs_back_with_it() {
 #[test]
 fn a_rebuilt_single_replica_no_longer_needs_the_drive_of_its_spill_log() {
     const REBUILD: &[Step] = &[Mount("A"), AwaitOffline("A", false)];
-    const STEPS: &[Step] = &[LoseOtherDrive, Start("A"), Readable(0), Mount("A")];
+    const STEPS: &[Step] =
+        &[Wait, CutPower("A"), UnmountOther("A"), Start("A"), Readable(0), Mount("A")];
     assert_eq!(Script(1, 2, &[SPILL, REBUILD, STEPS]).play(1).failure, None);
 }
 
@@ -117,6 +130,7 @@ fn the_scripts_catch_the_mutants_of_lost_ranges() {
         (Mutant::ReopenTruncatesLostRange, "CorruptMessage", ALL_DRIVES_RETURN),
         (Mutant::RefillIgnoresLostRange, "still reports", REPLACED),
         (Mutant::StrayNotRead, "CorruptMessage", RESTORED_BY_HAND),
+        (Mutant::StrayNotRead, "LeaderNotAvailable", SPILLS_GIVEN_UP),
         (Mutant::StrayOfAnyEpoch, "a lost run is served", RESTORED_BY_HAND),
         (Mutant::SkipIgnoresStray, "CorruptMessage", UPLOADED),
         (Mutant::SpilledRunNotSynced, "not durable", SPILLED),

@@ -32,8 +32,8 @@ pub enum Step {
     Start(Nodes),
     /// Starts `A` as after `millrace recover`, while a drive is unmounted.
     StartAlone,
-    /// Once the last unmounted drive is back with its WAL copy, `A` crashes and loses the other one.
-    LoseOtherDrive,
+    /// Takes away the drive that does not have the partition.
+    UnmountOther(Nodes),
     /// Removes all runs from the segment.
     Truncate(Nodes),
     Corrupt(Nodes, usize),
@@ -44,7 +44,11 @@ pub enum Step {
     /// Mounts an empty drive in the place of the last unmounted one.
     Replace(Nodes),
     FailReads(Nodes),
-    AllowReads(Nodes),
+    /// Writes and syncs in the partition's directory fail.
+    FailDirectory(Nodes),
+    ClearFaults(Nodes),
+    /// Waits for as long as a rebuild may take.
+    Wait,
     /// Makes this node the only replica.
     Reassign(Nodes),
     Expel(Nodes),
@@ -116,6 +120,13 @@ impl Player<'_> {
         self.each(names, |node| self.stage.cluster.nodes[node].with_disk(&act));
     }
 
+    fn fail(&self, names: Nodes, path: &str, operation: DiskOperation) {
+        let (error, times) = (ErrorKind::Other, u32::MAX);
+        self.on_disks(names, |it| {
+            it.fail(FaultRule { path: path.into(), operation, error, times })
+        });
+    }
+
     /// Whether a file of the node that matches `pattern` has the batch.
     fn stores(&self, node: usize, pattern: &str, sent: &Sent, is_durable: bool) -> bool {
         self.stage.cluster.nodes[node].with_disk(|disk| {
@@ -151,13 +162,12 @@ impl Player<'_> {
             Stop(names) => stage.stop(&self.nodes(names)).await,
             Start(names) => stage.start(&self.nodes(names)),
             StartAlone => self.start_alone(),
-            LoseOtherDrive => {
-                sleep(REBUILD_TIME).await;
-                stage.cut_power(&self.nodes("A")).await;
+            Wait => sleep(REBUILD_TIME).await,
+            UnmountOther(names) => self.on_disks(names, |disk| {
                 let dirs = drives::dirs(&cluster.plan);
-                let other = dirs[usize::from(self.drive.starts_with(dirs[0]))];
-                self.on_disks("A", |it| it.move_dir(other, "/away").expect("it is mounted"));
-            }
+                let other = dirs[usize::from(disk.files("/lost-0/")[0].starts_with(dirs[0]))];
+                disk.move_dir(other, "/away").expect("it is mounted");
+            }),
             Truncate(names) => {
                 for node in self.nodes(names) {
                     self.segment = stage.remove_run(node, &self.runs[0].header());
@@ -172,11 +182,13 @@ impl Player<'_> {
             }
             Mount(names) => self.each(names, |node| stage.mount(node)),
             Replace(names) => self.on_disks(names, |it| it.make_dir(&self.drive).expect("a path")),
-            FailReads(names) => self.on_disks(names, |disk| {
-                let (path, operation) = ("*/lost-0/*.log".to_owned(), DiskOperation::Read);
-                disk.fail(FaultRule { path, operation, error: ErrorKind::Other, times: u32::MAX });
-            }),
-            AllowReads(names) => self.on_disks(names, Disk::clear_rules),
+            FailReads(names) => self.fail(names, "*/lost-0/*.log", DiskOperation::Read),
+            FailDirectory(names) => {
+                for operation in [DiskOperation::Write, DiskOperation::Sync] {
+                    self.fail(names, "/lost-0/", operation);
+                }
+            }
+            ClearFaults(names) => self.on_disks(names, Disk::clear_rules),
             Reassign(name) => self.reassign(self.nodes(name)[0]).await,
             Expel(names) => drop(operator::recover(cluster.clone(), self.nodes(names)).await),
             Upload => self.upload().await?,
