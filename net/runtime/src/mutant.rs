@@ -73,6 +73,8 @@ mutants! {
     StrayOfAnyEpoch = "stray-of-any-epoch",
     SkipIgnoresStray = "skip-ignores-stray",
     SpilledRunNotSynced = "spilled-run-not-synced",
+    StallsKeepShortTimeout = "stalls-keep-short-timeout",
+    StopRepeatsTransferee = "stop-repeats-transferee",
     LostExtentForgotten = "lost-extent-forgotten",
     LostExtentApplied = "lost-extent-applied",
     ReplicaExtentNotSynced = "replica-extent-not-synced",

@@ -29,6 +29,7 @@ use crate::group_memory::HeldInMemory;
 use crate::group_replica_acks::ReplicaAckRequests;
 use crate::group_responses::Responses;
 use crate::group_snapshot::Installing;
+use crate::group_stalls::Stalls;
 use crate::group_state::{EntryId, HardState, LogStart, Membership, Origin};
 use crate::lost_entries::LostEntries;
 use crate::options::RaftOptions;
@@ -94,6 +95,7 @@ pub(crate) struct Group {
     /// Ticks since this replica last knew a leader.
     pub(crate) leaderless_ticks: usize,
     pub(crate) leaderless_tick_divisor: usize,
+    pub(crate) stalls: Stalls,
     /// Tracks memory-durability entries that followers have staged.
     pub(crate) memory: HeldInMemory,
     /// Acknowledged entries that this replica has lost and not fetched again.
@@ -179,6 +181,7 @@ impl Group {
             offer_ticks: 0,
             leaderless_ticks: 0,
             leaderless_tick_divisor: options.leaderless_tick_divisor,
+            stalls: Stalls::new(options),
             memory: HeldInMemory::default(),
             lost: None,
             lost_references: None,
@@ -370,7 +373,7 @@ impl Group {
             // It would become leader immediately, which `raft` allows only with a durable log.
             return Ok(());
         }
-        self.raft.tick();
+        self.tick_raft();
         self.notices.tick();
         self.forget_silent_leader();
         if self.is_leader() {

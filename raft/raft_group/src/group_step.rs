@@ -41,6 +41,7 @@ impl Group {
         }
         self.restore_resent(&message, wal, out)?;
         self.note_response(&message);
+        self.detect_stall(&message);
         self.note_readers(&message, out);
         self.note_unneeded(&message);
         self.withdraw_acknowledgements(&message);

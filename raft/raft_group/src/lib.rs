@@ -32,6 +32,7 @@ mod group_responses;
 mod group_restart;
 mod group_retention;
 mod group_snapshot;
+mod group_stalls;
 mod group_state;
 mod group_step;
 mod group_suspicion;

@@ -48,7 +48,8 @@ pub struct RaftOptions {
     /// Ticks without a leader before an election; the actual timeout is between this and twice
     /// this. A leader that hears from no majority for this long steps down.
     pub election_ticks: usize,
-    /// A group that stays without a leader counts only one in this many ticks.
+    /// A group that stays without a leader counts only one in this many ticks. So does the
+    /// election timeout after a stall (`group_stalls.rs`).
     pub leaderless_tick_divisor: usize,
     /// Ticks between heartbeats.
     pub heartbeat_ticks: usize,

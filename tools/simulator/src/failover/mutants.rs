@@ -2,6 +2,7 @@
 
 use crate::mutants::choose;
 use runtime::Mutant;
+use std::panic::UnwindSafe;
 
 /// Each is passed to [`assert_caught`].
 pub const CAUGHT: &[Mutant] = &[
@@ -35,10 +36,12 @@ pub const CAUGHT: &[Mutant] = &[
     Mutant::StrayOfAnyEpoch,
     Mutant::SkipIgnoresStray,
     Mutant::SpilledRunNotSynced,
+    Mutant::StallsKeepShortTimeout,
+    Mutant::StopRepeatsTransferee,
 ];
 
 /// Checks that `scenario` fails under `mutant`, with a message that contains `failure`.
-pub fn assert_caught(mutant: Mutant, failure: &str, scenario: fn()) {
+pub fn assert_caught(mutant: Mutant, failure: &str, scenario: impl FnOnce() + UnwindSafe) {
     choose(Some(mutant));
     let result = std::panic::catch_unwind(scenario);
     choose(None);
