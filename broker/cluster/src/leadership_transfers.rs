@@ -16,9 +16,10 @@ use context::{Images, Router, ShardContext, Sharded};
 use metadata::{
     Image, LeaderAnnouncement, METADATA_GROUP, NodeId, RaftGroupId, node_of, replica_of,
 };
-use raft_group::{GroupProgress, GroupStatus, Leadership, MemberProgress, ReplicaId};
+use raft_group::{GroupProgress, GroupStatus, Leadership, MemberProgress, ReplicaId, Term};
 use replica::{DiskState, LeaderTracker, Raft};
 use rpc::PeerId;
+use runtime::Mutant;
 use runtime::task::Class;
 use runtime::time::{Instant, sleep};
 use serde::{Deserialize, Serialize};
@@ -30,9 +31,6 @@ use crate::peers::{PeerCall, Peers};
 const ROUNDS_IN_SYNC: u32 = 20;
 /// The same for a voter in a better rack, which leads a pinned group while the preferred one cannot.
 const ROUNDS_IN_SYNC_FALLBACK: u32 = 4;
-/// A voter responds if it has done so within this many Raft ticks, three heartbeats. The group
-/// accepts no writes while a transfer waits for a dead one.
-const SILENT_TICKS_MAX: u64 = 6;
 /// Rounds between the attempts of a node with a full disk to transfer leadership to one that has
 /// space.
 const ROUNDS_FULL: u32 = 4;
@@ -307,15 +305,29 @@ impl LeadershipTransfers {
     }
 
     /// Transfers leadership of every group that another node can lead; called at shutdown.
+    ///
+    /// A group that comes back does not go to the same voter again, which is probably stopping too.
     pub async fn transfer_all_leadership(&self) {
         if !self.peers.is_clustered() {
             return;
         }
         let began = Instant::now();
+        let mut transferees: BTreeMap<RaftGroupId, BTreeMap<Term, ReplicaId>> = BTreeMap::new();
         while began.elapsed() < TRANSFER_TIMEOUT {
-            if self.transfer_led_groups(&self.images.current(), &self.raft.statuses(), |_, _| true)
-                == 0
-            {
+            let mut is_done = true;
+            for status in self.raft.statuses().into_iter().filter(is_led) {
+                let by_term = transferees.entry(status.raft_group).or_default();
+                let is_untried = |to| {
+                    by_term.range(..status.term).all(|(_, tried)| *tried != to)
+                        || Mutant::StopRepeatsTransferee.is_on()
+                };
+                if let Some(to) = transferee(&status, &self.images.current(), is_untried) {
+                    by_term.insert(status.term, to);
+                    self.transfer(status.raft_group, to);
+                    is_done = false;
+                }
+            }
+            if is_done {
                 return;
             }
             sleep(POLL_INTERVAL).await;
@@ -409,10 +421,10 @@ pub(crate) fn is_led(status: &GroupStatus) -> bool {
     matches!(status.leadership.leadership, Leadership::Ready | Leadership::Elected)
 }
 
-/// The node of `member`, if that is another voter and responds.
+/// The node of `member`, if that is another voter and responds. The group accepts no writes while a
+/// transfer waits for a dead voter.
 fn responding_voter(progress: &GroupProgress, member: &MemberProgress) -> Option<NodeId> {
-    let responds = progress.ticks.saturating_sub(member.responded_at?) <= SILENT_TICKS_MAX;
-    node_of(member.replica).filter(|_| member.voter && responds)
+    node_of(member.replica).filter(|_| member.voter && progress.responds(member.replica))
 }
 
 fn is_in_maintenance(image: &Image, replica: ReplicaId) -> bool {

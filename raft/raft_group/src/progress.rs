@@ -5,6 +5,9 @@ use raft::ProgressState;
 use crate::group::Group;
 use crate::{RaftGroupId, RaftIndex, ReplicaId, Term};
 
+/// A member responds if it has done so within this many ticks, three heartbeats.
+const SILENT_TICKS_MAX: u64 = 6;
+
 /// How the leader replicates to a member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Replication {
@@ -44,6 +47,13 @@ pub struct GroupProgress {
 }
 
 impl GroupProgress {
+    /// Whether `replica` is another member, and has responded recently.
+    pub fn responds(&self, replica: ReplicaId) -> bool {
+        let member = self.members.iter().find(|member| member.replica == replica);
+        let responded_at = member.and_then(|member| member.responded_at);
+        responded_at.is_some_and(|tick| self.ticks <= tick + SILENT_TICKS_MAX)
+    }
+
     pub(crate) fn of(group: &Group) -> Option<GroupProgress> {
         if !group.is_leader() {
             return None;

@@ -7,6 +7,7 @@ mod busy;
 mod extent_moves;
 mod extents;
 pub mod mutants;
+mod needless_elections;
 mod sick_disks;
 mod warnings;
 
@@ -58,11 +59,7 @@ pub fn on_cluster<T: 'static>(
     world.run(async move {
         (0..3).for_each(|index| trio.start(index));
         trio.settle().await;
-        let topic = CreatableTopic::default().with_name(topic_name("t")).with_num_partitions(1);
-        let topics = vec![topic.with_replication_factor(3)];
-        let request = CreateTopicsRequest::default().with_topics(topics).with_timeout_ms(10_000);
-        let response = Connection::open(trio.address(0)).await.unwrap().call(&request).await;
-        assert_eq!(response.unwrap().topics[0].error_code, 0);
+        trio.create_topic("t", 1).await;
         test(trio).await
     })
 }
@@ -88,6 +85,14 @@ impl Trio {
         let context =
             crate::incarnation::start_with(&self.nodes[index], &text, shards, None, |_| ());
         self.contexts.borrow_mut()[index] = Some(context);
+    }
+
+    async fn create_topic(&self, name: &str, partitions: i32) {
+        let topic = CreatableTopic::default().with_name(topic_name(name));
+        let topics = vec![topic.with_num_partitions(partitions).with_replication_factor(3)];
+        let request = CreateTopicsRequest::default().with_topics(topics).with_timeout_ms(10_000);
+        let response = Connection::open(self.address(0)).await.unwrap().call(&request).await;
+        assert_eq!(response.unwrap().topics[0].error_code, 0);
     }
 
     /// Waits until every node knows that all replicas are in sync.
@@ -227,24 +232,6 @@ fn with_the_latency_tuning_ten_minutes_of_load_and_stalls_cause_no_election() {
             sleep(Duration::from_millis(50)).await;
             node.resume();
             sleep(Duration::from_millis(950)).await;
-        }
-        assert_eq!((trio.next_leader(None).await, trio.elections()), (leader, elections));
-    });
-}
-
-#[test]
-fn with_the_latency_tuning_a_retransmission_between_two_nodes_causes_no_election() {
-    on_cluster(1, LATENCY, async |trio| {
-        let _producers = trio.produce_everywhere();
-        trio.settle().await;
-        let (leader, elections) = (trio.next_leader(None).await, trio.elections());
-        for round in 0..30 {
-            let (from, to) = (round % 3, (round + 1 + round % 2) % 3);
-            // Long enough to lose a heartbeat, which then blocks its connection for 200 ms.
-            trio.world.cut_one_way(&trio.nodes[from], &trio.nodes[to]);
-            sleep(Duration::from_millis(25)).await;
-            trio.world.heal_all();
-            sleep(Duration::from_millis(500)).await;
         }
         assert_eq!((trio.next_leader(None).await, trio.elections()), (leader, elections));
     });

@@ -42,8 +42,6 @@ pub(crate) const STARTING_BATCH_DIVISOR: usize = 8;
 pub(super) const SMALL_BATCHES_MIN: usize = 128;
 /// With the default minimum, about 55 MB of large batches outweigh any history of small ones.
 const SMALL_BATCHES_MAX: usize = 2_048;
-/// A voter that is out of sync counts as offline after this many Raft ticks without a response.
-const SILENT_TICKS_MAX: u64 = 6;
 
 /// The queues of a shard's partitions.
 pub(crate) struct ExtentQueues {
@@ -170,10 +168,7 @@ impl ExtentQueues {
         let image = self.images.borrow();
         let Some(view) = image.groups.get(&group) else { return false };
         let is_offline = |node: NodeId, progress: GroupProgress| {
-            let member = progress.members.iter().find(|it| it.replica == replica_of(node));
-            let responded_at = member.and_then(|member| member.responded_at);
-            !image.is_live(node)
-                || responded_at.is_none_or(|tick| tick + SILENT_TICKS_MAX < progress.ticks)
+            !image.is_live(node) || !progress.responds(replica_of(node))
         };
         let others = view.voters.iter().copied().filter(|node| *node != image.node);
         others
