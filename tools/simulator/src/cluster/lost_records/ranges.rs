@@ -3,7 +3,7 @@
 
 use super::script::Step::{self, *};
 use super::script::{ALL, Script};
-use crate::mutants::choose;
+use crate::failover::mutants::assert_caught;
 use runtime::Mutant;
 
 const CRASH: &[Step] = &[Write, CutPower(ALL)];
@@ -136,12 +136,7 @@ fn the_scripts_catch_the_mutants_of_lost_ranges() {
         (Mutant::SpilledRunNotSynced, "not durable", SPILLED),
         (Mutant::ReopenDropsUnappliedRun, "CorruptMessage", WITHOUT_MAJORITY),
     ];
-    let missed = |(mutant, expected, script): (Mutant, &str, Script)| {
-        choose(Some(mutant));
-        let found = script.play(1).failure.unwrap_or_default();
-        choose(None);
-        (!found.contains(expected)).then(|| format!("{mutant:?}: {found}"))
-    };
-    let missed = Vec::from_iter(mutants.into_iter().filter_map(missed));
-    assert!(missed.is_empty(), "{}", missed.join("\n"));
+    for (mutant, failure, script) in mutants {
+        assert_caught(mutant, failure, || assert_eq!(script.play(1).failure, None));
+    }
 }

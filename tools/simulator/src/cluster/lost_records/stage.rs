@@ -427,11 +427,3 @@ fn checked(code: i16) -> Result<(), ErrorCode> {
         error => Err(error),
     }
 }
-
-/// Checks that `scenario` fails under `mutant`, with a message that contains `failure`.
-pub fn assert_caught(mutant: runtime::Mutant, failure: &str, scenario: impl FnOnce() -> Verdict) {
-    crate::mutants::choose(Some(mutant));
-    let found = scenario().failure;
-    crate::mutants::choose(None);
-    assert!(found.as_ref().is_some_and(|it| it.contains(failure)), "{mutant:?}: {found:?}");
-}

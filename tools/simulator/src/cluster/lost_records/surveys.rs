@@ -3,8 +3,9 @@
 use super::super::lost_replicas::operator;
 use super::super::transactional::TransactionalProducer;
 use super::super::{single_records, stored, stubs, topics};
-use super::stage::{Layout, PAUSE, Sent, Stage, assert_caught};
+use super::stage::{Layout, PAUSE, Sent, Stage};
 use crate::batches;
+use crate::failover::mutants::assert_caught;
 use crate::shared::{Verdict, crash_stride};
 use checker::{OpKind, Outcome};
 use futures_util::future::join;
@@ -299,7 +300,9 @@ fn a_run_that_a_majority_lacks_stays_dropped_while_that_majority_cannot_elect() 
         })
     };
     assert_eq!(scenario().failure, None);
-    assert_caught(Mutant::MinorityRunBecomesStub, stubs::CREATED, scenario);
+    assert_caught(Mutant::MinorityRunBecomesStub, stubs::CREATED, || {
+        assert_eq!(scenario().failure, None)
+    });
 }
 
 #[test]
@@ -388,8 +391,7 @@ fn the_mutants_of_the_survey_are_caught() {
         (Mutant::LostRunBlamesNetwork, BEFORE_V13, "stale-nodes"),
         (Mutant::SalvageSkipsDroppedTail, SALVAGED, "neighbour"),
     ];
-    let survivors = mutants.into_iter().filter(|&(mutant, case, failure)| {
-        std::panic::catch_unwind(|| assert_caught(mutant, failure, || case.play(1))).is_err()
-    });
-    assert_eq!(survivors.count(), 0);
+    for (mutant, case, failure) in mutants {
+        assert_caught(mutant, failure, || assert_eq!(case.play(1).failure, None));
+    }
 }
