@@ -39,7 +39,8 @@ impl Stalls {
     }
 
     fn note_message(&mut self, from: ReplicaId, term: Term) {
-        if self.divisor == 1 || Mutant::StallsKeepShortTimeout.is_on() {
+        // Half the default timeout already outlasts a retransmission.
+        if self.divisor <= 2 || Mutant::StallsKeepShortTimeout.is_on() {
             return;
         }
         if self.term.replace(term) != Some(term) {
@@ -105,6 +106,6 @@ mod tests {
     fn only_a_silence_between_both_timeouts_and_within_one_term_slows_the_clock() {
         let by_silence = [9, 10, 49, 50].map(|ticks| counted(100, ticks, 1));
         assert_eq!(by_silence, [4_000, 1_600, 1_600, 4_000]);
-        assert_eq!([counted(100, 20, 2), counted(500, 20, 1)], [4_000; 2]);
+        assert_eq!([counted(100, 20, 2), counted(400, 15, 1), counted(500, 20, 1)], [4_000; 3]);
     }
 }

@@ -18,7 +18,7 @@ pub(super) const KEYS: &[Key] = &[
     string("millrace.tuning", V1).default("default").valid(OneOf(&["default", "latency"])).high()
         .applied("With latency, the defaults are millrace.shards.spin.us=1000000, millrace.socket.low.latency=true and millrace.election.timeout.ms=100. Each shard then occupies a whole core."),
     int("millrace.election.timeout.ms", V1).default("500").valid(Between(100, 500))
-        .applied("A replica that hears nothing from its leader for between this time and twice this time begins an election. A pause of the leader's node for that long causes one too. While peers stall for longer and then resume, replicas fall back to about the default. Use the same value on all nodes."),
+        .applied("A replica that hears nothing from its leader for between this time and twice this time begins an election. A pause of the leader's node for that long causes one too. With a value below 250, replicas fall back to about the default while peers stall for longer and then resume. Use the same value on all nodes."),
     boolean("millrace.socket.low.latency", V1).default("false")
         .applied("Whether TCP connections with clients and other nodes get interactive priority in the host's send queues (SO_PRIORITY), and retransmit without exponential backoff while few segments are in flight (TCP_THIN_LINEAR_TIMEOUTS)."),
     int("millrace.shards.spin.us", V1).default("0").valid(Between(0, 1_000_000))
