@@ -304,10 +304,12 @@ impl Repairer {
         // A local record could outlive a tombstone that the other replicas have dropped.
         let may_be_stale = partition.log_summary().is_compacted
             && self.membership.has_other_replicas(partition.id);
-        let read = match self.reader.read_strays(partition, request).await.ok().flatten() {
-            Some(read) => read,
-            None if may_be_stale => return None,
-            None => log.read(request).await.ok()?,
+        if may_be_stale && partition.state().lost_ranges().at(offset).is_none() {
+            return None;
+        }
+        let read = match log.read(request).await {
+            Ok(read) if !may_be_stale => read,
+            _ => self.reader.read_strays(partition, request).await.ok()??,
         };
         copied.take(&read.bytes, offset_end).ok()?;
         (copied.end > offset).then_some(read.bytes.len())

@@ -17,6 +17,7 @@ use std::time::Duration;
 use cluster::{ClusterShard, Peers};
 use context::{Images, ShardContext};
 use local_store::log::{LogError, Probe, ReadRequest};
+use partition::{Preceding, SourceOffsets};
 use replica::{
     Backlog, Checkpointer, Discard, Flusher, Maintenance, Obsolete, OfflineLog, Partition,
     PartitionReader, Partitions, ReplicaObserver, Spill, Spills,
@@ -271,14 +272,14 @@ impl Rebuilder {
                     Ok(Fetched::CorruptUntil(_)) | Err(_) => return Err(error),
                 }
             }
-        } else if self.is_only_replica(partition) {
+        } else if !self.is_only_replica(partition) {
+            corrupt_until = self.take_gap(partition, &mut copied, spill_start, ahead).await?;
+        } else if !self.take_from_strays(partition, &mut copied, spill_start).await {
             tracing::error!(
                 dir = %partition.dir().display(), offsets = ?(end..spill_start),
                 "records are lost: the replicas that stored them were removed from the cluster"
             );
             copied.fill_gap(spill_start);
-        } else {
-            corrupt_until = self.take_gap(partition, &mut copied, spill_start, ahead).await?;
         }
         let (batches, aborted) = self.copier.drain(partition, &mut copied).await;
         log.append(&batches, &aborted).await?;
@@ -332,30 +333,31 @@ impl Rebuilder {
         offset_end: i64,
     ) -> Option<i64> {
         let offset = copied.end;
-        self.take_from_strays(partition, copied, offset_end).await;
-        if copied.end > offset {
+        if self.take_from_strays(partition, copied, offset_end).await {
             return None;
         }
         let until = self.reader.skippable_until(partition, offset..offset_end).await;
         Some(until.ok().filter(|until| *until > offset).unwrap_or(offset_end))
     }
 
-    /// Adds the next batches to `copied`, if a stray has them.
+    /// Adds the next batches to `copied`, and returns whether a stray had them.
     async fn take_from_strays(
         &self,
         partition: &Partition,
         copied: &mut CopyBuffer,
         offset_end: i64,
-    ) {
-        let request = ReadRequest {
-            offset: copied.end,
-            bytes_max: READ_BYTES,
-            min_one_batch: true,
-            offset_end,
-        };
+    ) -> bool {
+        let offset = copied.end;
+        let request =
+            ReadRequest { offset, bytes_max: READ_BYTES, min_one_batch: true, offset_end };
         if let Ok(Some(read)) = self.reader.read_strays(partition, request).await {
             copied.take(&read.bytes, offset_end).expect("the search has verified the batches");
+            let uncompacted = SourceOffsets::default();
+            partition.advance_purge(|it| {
+                it.extended(Preceding::Batches(offset), uncompacted, copied.end)
+            });
         }
+        copied.end > offset
     }
 
     fn is_only_replica(&self, partition: &Partition) -> bool {

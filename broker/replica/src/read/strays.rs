@@ -7,8 +7,8 @@ use std::path::PathBuf;
 
 use context::{NodeContext, private_dir};
 use local_store::log::{
-    DirOwner, FoundBatches, LostRange, ReadBatches, ReadRequest, STRAY_DIR_SUFFIX, lost_batches_in,
-    owner_of_dir,
+    DirOwner, FoundBatches, LostRange, ReadBatches, ReadRequest, STRAY_DIR_SUFFIX,
+    UNCONFIRMED_DIR_SUFFIX, lost_batches_in, owner_of_dir,
 };
 use metadata::PartitionId;
 use runtime::{Mutant, fs};
@@ -101,9 +101,9 @@ pub(super) async fn first_in_strays(
     Ok(Vec::new())
 }
 
-/// The first batches of `offsets` in a former log of this replica: a spill log that it has given up,
-/// or a directory that an operator has restored. Other strays may be of a history that was rolled
-/// back, in which the same leader epochs had other records.
+/// The first batches of `offsets` in a former log of this replica: a spill log that is not known to
+/// differ from the partition, or a directory that an operator has restored. Other strays are likely
+/// to be of a history that was rolled back, in which the same leader epochs had other records.
 pub(super) async fn first_in_former_logs(
     node: &NodeContext,
     partition: &Partition,
@@ -120,7 +120,8 @@ pub(super) async fn first_in_former_logs(
     };
     let is_former_log = |name: &str| {
         let spill = name.rsplit_once('.').and_then(|(source, _)| partition_of_spill(source));
-        spill.is_some() || name.ends_with(RESTORED_SUFFIX)
+        (spill.is_some() && name.ends_with(UNCONFIRMED_DIR_SUFFIX))
+            || name.ends_with(RESTORED_SUFFIX)
     };
     find_among(node, partition.id, range, is_former_log).await
 }
