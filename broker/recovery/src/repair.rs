@@ -101,12 +101,18 @@ impl Repairer {
         self.shard.metrics.segments_to_repair.set(corrupt.len() as u64);
     }
 
-    /// Whether the partition has other replicas, or is the only one and has a lost range.
+    /// Whether another replica can be asked, or this is the only one, which a stray may supply.
     fn may_have_source(&self, id: PartitionId) -> bool {
-        let has_range = |it: Rc<Partition>| !it.state().lost_ranges().is_empty();
-        !self.peers.other_replicas(id).is_empty()
-            || (!self.membership.has_other_replicas(id)
-                && self.partitions.get(id).is_some_and(has_range))
+        !self.peers.other_replicas(id).is_empty() || !self.membership.has_other_replicas(id)
+    }
+
+    /// Whether a stray has the start of this segment, or a drive may still bring one back.
+    async fn may_have_stray(&self, partition: &Partition, base_offset: i64) -> bool {
+        let offset = base_offset.max(partition.log_summary().start_offset);
+        let request =
+            ReadRequest { offset, bytes_max: 1, min_one_batch: true, offset_end: i64::MAX };
+        let has_lost_range = !partition.state().lost_ranges().is_empty();
+        has_lost_range || matches!(self.reader.read_strays(partition, request).await, Ok(Some(_)))
     }
 
     /// Whether further corrupt segments would not be queued.
@@ -220,6 +226,9 @@ impl Repairer {
             return nothing_to_do;
         };
         let Ok(log) = OnlineLog::of(&partition) else { return nothing_to_do };
+        if source.is_none() && !self.may_have_stray(&partition, base_offset).await {
+            return nothing_to_do;
+        }
         if !self.checkpointer.is_settled() {
             return Err(CopyError::TooEarly);
         }

@@ -176,7 +176,7 @@ impl CopySource {
         let log = OnlineLog::of(&partition).ok()?;
         log.list_segments().await.ok()?;
         let end = partition.log_summary().checkpointed_end;
-        // The repairer does not queue the segments of an only replica.
+        // The repairer forgets the segments of an only replica that no stray has.
         let holes = [self.repairer.first_hole(&partition), log.first_known_hole()];
         Some(holes.into_iter().flatten().fold(end, i64::min))
     }

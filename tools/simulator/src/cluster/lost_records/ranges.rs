@@ -78,6 +78,8 @@ const SCRIPTS: &[Script] = &[
     REPLACED,
     SPILLED,
     SPILLS_GIVEN_UP,
+    // After a clean stop, there is no lost range.
+    Script(1, 1, &[&[Write, Stop("A"), Truncate("A"), Start("A"), Wait, Restore("A", 0), Whole]]),
     // The stray also has the checkpointed batches before the lost range.
     Script(1, 1, &[&[Write], RESTART, CRASH, &[Truncate("A"), Start("A"), Restore("A", 0), Whole]]),
     WITHOUT_MAJORITY,
