@@ -141,7 +141,17 @@ fn the_markers_of_one_group_share_an_entry() {
     on_a_shard(|bench| async move {
         let before = bench.shard.shard.metrics.entries_committed.get();
         let markers = (0..64).map(|n| (PartitionId { index: n % 2, ..ID }, marker(n.into(), true)));
-        let write = bench.shard.transactions.write_markers(markers.collect(), TIME_LIMIT);
+        let mut write = pin!(bench.shard.transactions.write_markers(markers.collect(), TIME_LIMIT));
+        // The append may yield after a time slice, so the commit loop starts only after it.
+        let appended = |index| {
+            let partition = bench.shard.partitions.get(PartitionId { index, ..ID }).unwrap();
+            partition.state().log_end_offset()
+        };
+        poll_fn(|cx| {
+            assert!(write.as_mut().poll(cx).is_pending(), "a marker waits for the one before it");
+            if appended(0) + appended(1) == 64 { Poll::Ready(()) } else { Poll::Pending }
+        })
+        .await;
         assert!(bench.run_with(write).await.iter().all(Result::is_ok));
         assert_eq!(bench.shard.shard.metrics.entries_committed.get(), before + 1);
     });
