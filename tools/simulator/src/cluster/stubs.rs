@@ -4,9 +4,10 @@
 
 use super::Cluster;
 use super::liveness::partition_of;
+use local_store::log::topic_id_from_file;
 use record::layout::BATCH_OVERHEAD;
 use record::{BatchHeader, BatchView};
-use runtime::sim::DiskOperation;
+use runtime::sim::{Disk, DiskOperation};
 use std::path::Path;
 use std::time::Duration;
 
@@ -49,6 +50,13 @@ impl RunHeaders {
         Some(RunHeaders { partition: partition.to_vec(), headers })
     }
 
+    /// Whether a segment is of another topic, such as a mirror with the same batches.
+    fn is_foreign(&self, disk: &Disk, segment: &Path) -> bool {
+        let metadata = disk.read(segment.with_file_name("partition.metadata"));
+        let topic = metadata.and_then(|it| topic_id_from_file(&String::from_utf8_lossy(&it)));
+        topic.is_some_and(|topic| !self.partition.starts_with(&topic))
+    }
+
     /// Whether a file has all the batches, with valid checksums.
     fn is_in(&self, content: &[u8]) -> bool {
         self.headers.chunks(BATCH_OVERHEAD).all(|header| {
@@ -71,6 +79,7 @@ pub fn check(cluster: &Cluster, run: &RunHeaders, holders: impl Iterator<Item = 
             let is_readable = |path: &Path| {
                 path.starts_with("/data")
                     && partition_of(path).is_some()
+                    && !run.is_foreign(disk, path)
                     && !rules.iter().any(|rule| path.to_string_lossy().contains(&rule.path))
             };
             let mut segments = disk.files("*.log").into_iter().filter(|path| is_readable(path));
