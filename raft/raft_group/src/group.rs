@@ -31,6 +31,7 @@ use crate::group_responses::Responses;
 use crate::group_snapshot::Installing;
 use crate::group_stalls::Stalls;
 use crate::group_state::{EntryId, HardState, LogStart, Membership, Origin};
+use crate::group_timeout::Backoff;
 use crate::lost_entries::LostEntries;
 use crate::options::RaftOptions;
 use crate::replica_lag::LagLimit;
@@ -95,6 +96,7 @@ pub(crate) struct Group {
     /// Ticks since this replica last knew a leader.
     pub(crate) leaderless_ticks: usize,
     pub(crate) leaderless_tick_divisor: usize,
+    pub(crate) backoff: Backoff,
     pub(crate) stalls: Stalls,
     /// Tracks memory-durability entries that followers have staged.
     pub(crate) memory: HeldInMemory,
@@ -181,6 +183,7 @@ impl Group {
             offer_ticks: 0,
             leaderless_ticks: 0,
             leaderless_tick_divisor: options.leaderless_tick_divisor,
+            backoff: Backoff::default(),
             stalls: Stalls::new(options),
             memory: HeldInMemory::default(),
             lost: None,
@@ -364,7 +367,7 @@ impl Group {
             Some(_) => 0,
             None => self.leaderless_ticks.saturating_add(1),
         };
-        if (self.is_leader() && !self.has_peers()) || self.skips_tick() {
+        if self.skips_tick() || (self.is_leader() && !self.has_peers()) {
             return Ok(());
         }
         let log = &self.raft.raft_log;

@@ -47,12 +47,41 @@ fn voter_rank(membership: &Membership, replica: ReplicaId) -> (usize, usize) {
     (voters().filter(|voter| **voter < replica).count(), voters().count())
 }
 
+/// Lengthens the election timeout while terms pass without a leader. A term begins only after a
+/// majority has granted a pre-vote, so a group that merely lacks a majority does not back off.
+#[derive(Default)]
+pub(crate) struct Backoff {
+    term: u64,
+    /// The leaderless tick at which this replica first saw `term`.
+    began: usize,
+    failed_terms: usize,
+}
+
+impl Backoff {
+    const TERMS_PER_STEP: usize = 4;
+    const FACTOR_MAX: usize = 4;
+    /// A term that lasts this many default timeouts ends the backoff.
+    const RESET_TIMEOUTS: usize = 4 * Backoff::FACTOR_MAX;
+
+    /// The factor for the default timeout, which is `timeout` ticks, at this leaderless tick.
+    fn factor(&mut self, term: u64, tick: usize, timeout: usize) -> usize {
+        if tick == 0 || tick > self.began + Backoff::RESET_TIMEOUTS * timeout {
+            *self = Backoff { term, began: tick, failed_terms: 0 };
+        } else if term != self.term {
+            *self = Backoff { term, began: tick, failed_terms: self.failed_terms + 1 };
+        }
+        Backoff::FACTOR_MAX.min(1 + self.failed_terms / Backoff::TERMS_PER_STEP)
+    }
+}
+
 impl Group {
     /// Whether the group lets this tick pass. An election takes two syncs and two round trips. If
     /// that is longer than the timeout, each election is abandoned for the next, for ever.
-    pub(crate) fn skips_tick(&self) -> bool {
-        self.leaderless_ticks > FAST_TIMEOUTS_MAX * self.raft.election_timeout()
-            && !self.leaderless_ticks.is_multiple_of(self.leaderless_tick_divisor)
+    pub(crate) fn skips_tick(&mut self) -> bool {
+        let (tick, timeout) = (self.leaderless_ticks, self.raft.election_timeout());
+        let divisor = self.leaderless_tick_divisor;
+        let factor = self.backoff.factor(self.raft.term, tick, timeout * divisor);
+        tick > FAST_TIMEOUTS_MAX * timeout && !tick.is_multiple_of(divisor * factor)
     }
 
     /// Overrides the random timeout that `raft` chose.
@@ -66,7 +95,7 @@ impl Group {
 
 #[cfg(test)]
 mod tests {
-    use super::{INDEPENDENT_TERM_INTERVAL, election_timeout};
+    use super::{Backoff, INDEPENDENT_TERM_INTERVAL, election_timeout};
     use crate::{Membership, RaftGroupId, ReplicaId, Term};
     use std::collections::BTreeSet;
 
@@ -88,6 +117,16 @@ mod tests {
             let waits: BTreeSet<usize> = waits(membership, replicas, term).into_iter().collect();
             assert_eq!(waits.len() as u64, replicas, "{waits:?} in term {term:?}");
             assert!(waits.iter().all(|ticks| (10..20).contains(ticks)));
+        }
+    }
+
+    #[test]
+    fn only_terms_that_keep_failing_lengthen_the_timeout() {
+        for end in [0, 1_000] {
+            let mut backoff = Backoff::default();
+            let factors = Vec::from_iter((0..17).map(|it| backoff.factor(it as u64, it * 20, 10)));
+            assert_eq!(factors, [1, 1, 1, 1, 2, 2, 2, 2, 3, 3, 3, 3, 4, 4, 4, 4, 4]);
+            assert_eq!(backoff.factor(16, end, 10), 1, "a leader or a long term ends it");
         }
     }
 

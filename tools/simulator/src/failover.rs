@@ -238,6 +238,18 @@ fn with_the_latency_tuning_ten_minutes_of_load_and_stalls_cause_no_election() {
 }
 
 #[test]
+fn a_leader_is_elected_on_disks_whose_syncs_outlast_the_default_timeout() {
+    on_cluster(1, "", async |trio| {
+        let _producers = trio.produce_everywhere();
+        trio.settle().await;
+        let sync = Duration::from_millis(520)..Duration::from_millis(540);
+        trio.nodes.iter().for_each(|node| node.with_disk(|it| it.faults_mut().sync = sync.clone()));
+        let resumed = runtime::time::timeout(Duration::from_secs(60), trio.fail_over(false)).await;
+        assert!(resumed.is_ok(), "every election is abandoned");
+    });
+}
+
+#[test]
 fn a_leader_is_elected_on_disks_whose_syncs_outlast_the_short_timeout() {
     on_cluster(1, LATENCY, async |trio| {
         let _producers = trio.produce_everywhere();
