@@ -60,10 +60,13 @@ impl Audits {
         is_recent
     }
 
-    /// Makes an audit due after each `interval`. A new leader has more urgent work.
-    pub fn repeat(&mut self, interval: Duration, now: Instant) {
-        let since = self.last.unwrap_or(*self.since.get_or_insert(now));
-        self.is_due |= now.saturating_duration_since(since) >= interval;
+    /// Makes the first audit due after `delay`, and another one after each `interval`.
+    pub fn repeat(&mut self, delay: Duration, interval: Duration, now: Instant) {
+        let (since, pause) = match self.last {
+            Some(last) => (last, interval),
+            None => (*self.since.get_or_insert(now), delay),
+        };
+        self.is_due |= now.saturating_duration_since(since) >= pause;
     }
 
     /// Notes a collection, with its beginning if it was part of an audit.
@@ -84,6 +87,15 @@ mod tests {
     use super::*;
 
     #[test]
+    fn a_new_leader_does_not_wait_a_whole_interval() {
+        let (mut audits, ns) = (Audits::default(), Duration::from_nanos);
+        for (now, is_due) in [(10, false), (14, false), (15, true)] {
+            audits.repeat(ns(5), ns(100), Instant::from_nanos(now));
+            assert_eq!(audits.is_due, is_due, "at {now}");
+        }
+    }
+
+    #[test]
     fn polls_share_one_audit_that_began_after_their_command() {
         let (mut audits, ns) = (Audits::default(), Duration::from_nanos);
         let poll = |audits: &mut Audits, began: u64, now: u64| {
@@ -97,7 +109,7 @@ mod tests {
         assert_eq!(poll(&mut audits, 10, 13), (false, true));
         audits.surveyed();
         assert_eq!(poll(&mut audits, 10, 14), (true, false));
-        audits.repeat(ns(100), Instant::from_nanos(111));
+        audits.repeat(ns(5), ns(100), Instant::from_nanos(111));
         assert!(!audits.is_due);
         assert_eq!(poll(&mut audits, 13, 14), (false, true), "a later command");
         assert_eq!(poll(&mut audits, 10, 15), (true, true), "does not delay the first");

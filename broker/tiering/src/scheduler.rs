@@ -39,6 +39,8 @@ const CHECK_INTERVAL_MAX: Duration = Duration::from_secs(1);
 const JOBS_MAX: usize = 4;
 /// A partition's directory is audited every so many task intervals.
 const INTERVALS_PER_LISTING: u32 = if cfg!(simulation) { 5 } else { 120 };
+/// A new leader has more urgent work, but does not know which parts its predecessor found missing.
+const INTERVALS_BEFORE_FIRST_AUDIT: u32 = 5;
 
 /// Whether tiering was turned off and the remote segments are still listed.
 fn is_clear_due(partition: &Partition) -> bool {
@@ -157,7 +159,8 @@ impl Scheduler {
         let (age_ms, is_due) = self.schedule.backup(partition.id, mark.leader_epoch, |backup| {
             let age_ms = backup.observe(&state, policy, mark, wall_clock_ms());
             backup.apply_interval(&state, policy, mark, age_ms);
-            backup.audits.repeat(self.intervals(INTERVALS_PER_LISTING), Instant::now());
+            let delay = self.intervals(INTERVALS_BEFORE_FIRST_AUDIT);
+            backup.audits.repeat(delay, self.intervals(INTERVALS_PER_LISTING), Instant::now());
             let is_due = backup.is_upload_due(&state, policy, mark)
                 || may_delete && backup.is_cleanup_due(&state, policy, mark);
             (age_ms, is_due)
