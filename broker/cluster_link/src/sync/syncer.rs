@@ -134,6 +134,8 @@ impl Syncer {
             Err(error) => (vec![error.to_string()], false),
         };
         notices.splice(0..0, access.problem.into_iter().chain(access.notices));
+        // An unreachable source fails each step with the same error.
+        notices.dedup();
         notices.truncate(NOTICES_MAX);
         // A problem that lasts for only one round is a failover.
         let lasting = notices.iter().find(|it| self.notices.borrow().contains(it));

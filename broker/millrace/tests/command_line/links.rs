@@ -133,6 +133,18 @@ fn a_diverged_source_stops_its_mirrors_and_only_force_promotes_them() {
 }
 
 #[test]
+fn an_unreachable_source_is_one_problem() {
+    let (dir, shell) = (tempfile::tempdir().expect("a directory"), Shell::start(&[]));
+    let source = Node::start(dir.path(), 1, &[]);
+    let options = format!("--source {} --topics '*' --copy quotas {FAST}", source.address);
+    shell.output(&format!("millrace link create l {options}"));
+    source.kill();
+    // The round that the kill interrupts can fail in two ways.
+    wait_for(&shell, "millrace link status | grep -m1 problem:", "Connection refused");
+    shell.transcript(&["millrace link status | grep -c problem: == 1"]);
+}
+
+#[test]
 fn links_need_rights_on_the_cluster_and_are_audited_without_secrets() {
     let site = Site::new();
     let (source, _log) = site.start("SASL_PLAINTEXT", &[PLAIN, USERS]);
