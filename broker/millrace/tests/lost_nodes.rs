@@ -219,7 +219,7 @@ fn a_partition_without_a_survivor_begins_again_only_on_request() {
     site.kill_4_and_5();
     assert_eq!(site.elect_uncleanly("gone"), ErrorCode::EligibleLeadersNotAvailable);
     let message = sentence(site.recover("4,5", &["--allow-data-loss"]));
-    assert!(message.contains("1 partitions stay offline"), "{message}");
+    assert!(message.contains("1 partition(s) stay offline"), "{message}");
     assert_eq!(site.plan()["partitions"][0]["outcome"], "lost");
 
     succeeds(&site.recover("4,5", &["--allow-data-loss", "--recreate-empty"]));

@@ -116,7 +116,8 @@ fn explain(code: ErrorCode) -> &'static str {
         }
         ErrorCode::RequestTimedOut => "the request timed out on the broker; try again",
         ErrorCode::KafkaStorageError => {
-            "the broker's disk is full or has failed; make space there, and see its log"
+            "the broker's disk is full or has failed, or its object store has failed or lost records; \
+             see `millrace cluster health` and the broker's log"
         }
         ErrorCode::NotEnoughReplicas | ErrorCode::NotEnoughReplicasAfterAppend => {
             "fewer replicas are in sync than min.insync.replicas of the topic; start the offline nodes"

@@ -124,7 +124,7 @@ fn verdict(report: &Report, names: &[&str], reference: &[Report]) -> String {
     };
     let mut text = match with(Some(&Outcome::Passed)).len() {
         1 if names.len() == 1 => "passes.".to_owned(),
-        passed if passed == names.len() => format!("passes all {passed}."),
+        passed if passed == names.len() => format!("passes every scenario ({passed})."),
         passed => format!("passes {passed}."),
     };
     let exceptions = [

@@ -191,7 +191,7 @@ fn execute(args: &Args, mut client: Client, plan: &Value) -> Result<()> {
     }
     if voters.len() < intended {
         note(&format!(
-            "the metadata voters are now nodes {}; start more nodes with the controller role, \
+            "the metadata voters are now node(s) {}; start more nodes with the controller role, \
              {intended} in all, and repeat this command",
             list(&voters)
         ));
@@ -202,7 +202,7 @@ fn execute(args: &Args, mut client: Client, plan: &Value) -> Result<()> {
     }
     match count(&report, "lost") + count(&report, "offline") {
         0 => Ok(()),
-        left => bail!("{left} partitions stay offline; the plan says why"),
+        left => bail!("{left} partition(s) stay offline; the plan says why"),
     }
 }
 

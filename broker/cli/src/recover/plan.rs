@@ -109,7 +109,7 @@ fn forgotten_ids(plan: &Value) -> Option<String> {
     let elected = rows(plan, "partitions").iter().filter(is_elected).count();
     (elected > 0).then(|| {
         format!(
-            "{elected} partitions of {TRANSACTION_STATE_TOPIC} forget all their transactional ids; \
+            "{elected} partition(s) of {TRANSACTION_STATE_TOPIC} forget all their transactional ids; \
              restart the producers that then get INVALID_PRODUCER_ID_MAPPING"
         )
     })
@@ -171,11 +171,11 @@ pub fn summarize(report: &Value, nodes: &str) {
     let number = |key: &str| report[key].as_u64().unwrap_or(0);
     let (lacking, regaining) = (number("lacking_replicas"), number("regaining_replicas"));
     if regaining > 0 {
-        note(&format!("{regaining} partitions are getting new replicas"));
+        note(&format!("{regaining} partition(s) are getting new replicas"));
     }
     if lacking > regaining {
         note(&format!(
-            "{} partitions lack replicas until more nodes join, or have room under millrace.node.partitions.max",
+            "{} partition(s) lack replicas until more nodes join, or have room under millrace.node.partitions.max",
             lacking - regaining
         ));
     }
@@ -197,6 +197,6 @@ mod tests {
         assert_eq!(forgotten_ids(&json!({ "partitions": rows })), None);
         rows.push(row(TRANSACTION_STATE_TOPIC, "continues"));
         let sentence = forgotten_ids(&json!({ "partitions": rows })).expect("a warning");
-        assert!(sentence.starts_with("1 partitions of __transaction_state forget"), "{sentence}");
+        assert!(sentence.starts_with("1 partition(s) of __transaction_state forget"), "{sentence}");
     }
 }

@@ -269,8 +269,9 @@ impl Availability {
             ),
             Some(Cause::FailedFiles) => Step::new(
                 format!(
-                    "fix the cause that the line `replica is offline` names in the log of {}; find \
-                     a failed drive with",
+                    "fix the cause that the line `replica is offline` names in the log of {}; the \
+                     only replica of a partition needs its old drive back, even if that is replaced \
+                     (see Disks in the manual); find a failed drive with",
                     named(nodes_with_failed_files)
                 ),
                 "drive list",

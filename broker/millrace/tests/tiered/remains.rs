@@ -61,7 +61,7 @@ fn uploads_keep_their_outcomes_without_markers_or_coordinator_beside_an_unreadab
     std::os::unix::fs::symlink(&unreadable, &unreadable).unwrap();
     let recover = "cluster recover --lost-nodes 2 --allow-data-loss --recreate-empty";
     let (_, output) = millrace(&survivor, &Vec::from_iter(recover.split(' ')));
-    assert!(output.contains("1 partitions stay offline"), "{output}");
+    assert!(output.contains("1 partition(s) stay offline"), "{output}");
     assert_eq!(committed(&survivor, "t"), [0, 1]);
 }
 

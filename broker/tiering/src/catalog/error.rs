@@ -17,10 +17,10 @@ pub enum CustodyError {
     Unwritable(StoreError),
     /// Another history owns the directory.
     #[error(
-        "a newer or forked state of this cluster owns {0} in the object store, so this is a backup \
-         or a clone; nothing is uploaded, overwritten or deleted there. Adopt the newer records \
-         with `millrace restore`. Once the other copy is stopped for good, take the directory over \
-         with `millrace store confirm --force`"
+        "a newer or forked state of this cluster owns {0} in the object store, so this is a disk \
+         snapshot or a clone; nothing is uploaded, overwritten or deleted there. Adopt the newer \
+         records with `millrace restore`. Once the other copy is stopped for good, take the \
+         directory over with `millrace store confirm --force`"
     )]
     Superseded(String),
     /// The directory has gone back in time.

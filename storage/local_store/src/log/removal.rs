@@ -113,7 +113,7 @@ impl LogStore {
         tracing::error!(
             dir = %stray.display(),
             "the partition has continued without these records; they were never committed, its \
-             WALs were put back to a backup or have lost writes, or its replicas are corrupt"
+             WALs are from a disk snapshot or have lost writes, or its replicas are corrupt"
         );
         self.report_stray(&stray);
         sync_parents(std::iter::once(&*stray)).await

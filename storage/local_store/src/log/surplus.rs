@@ -272,7 +272,7 @@ impl Search<'_> {
         } else {
             tracing::error!(
                 dir = %dir.display(), offset = from,
-                "the partition's files are newer than the WAL, which was put back to a backup or \
+                "the partition's files are newer than the WAL, which is from a disk snapshot or \
                  has lost writes; the partition continues at this offset without its later records"
             );
             self.dir.store.report_stray(&stray);
