@@ -66,6 +66,7 @@ final class Cases {
                 case "topic_id" -> new org.apache.kafka.common.Uuid(7, named[0]++);
                 default -> value;
             });
+            case ALTER_CONFIGS -> ((List<?>) request.get("resources")).forEach(Cases::keepMinIsr);
             case INIT_PRODUCER_ID -> request.computeIfPresent("transactional_id", (field, id) -> "");
             case LIST_GROUPS -> request.put("states_filter", List.of("Dead"));
             // Do not unregister a real node.
@@ -83,6 +84,19 @@ final class Cases {
             default -> { }
         }
         return request;
+    }
+
+    /** Kafka's eligible leader replicas need this cluster default, and AlterConfigs removes what it omits. */
+    static final Map<String, ?> MIN_ISR = Map.of("name", "min.insync.replicas", "value", "1");
+
+    @SuppressWarnings("unchecked")
+    private static void keepMinIsr(Object element) {
+        Map<String, Object> resource = (Map<String, Object>) element;
+        if (((Number) resource.get("resource_type")).intValue() == 4 && "".equals(resource.get("resource_name"))) {
+            List<Object> configs = new ArrayList<>((List<?>) resource.get("configs"));
+            configs.add(MIN_ISR);
+            resource.put("configs", configs);
+        }
     }
 
     private interface Change {

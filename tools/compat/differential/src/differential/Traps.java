@@ -57,7 +57,7 @@ final class Traps {
                 new Trap("a topic without a name", made, Map.of("response_partition_limit", 5, "topics", List.of(Map.of("name", ""), Map.of("name", topic)))),
                 new Trap("a page ends within a topic", made, Map.of("response_partition_limit", 2, "topics", List.of(Map.of("name", topic), Map.of("name", "absent")))));
             case ALTER_CONFIGS -> List.of(
-                new Trap("an unknown broker config key", List.of(), resources(4, "", config("no.such.key", "1"))),
+                new Trap("an unknown broker config key", List.of(), resources(4, "", config("no.such.key", "1"), Cases.MIN_ISR)),
                 new Trap("a key twice", made, resources(2, topic, config("retention.ms", "5"), config("retention.ms", "6"))));
             case INCREMENTAL_ALTER_CONFIGS -> {
                 List<Trap> traps = new ArrayList<>();
