@@ -238,7 +238,7 @@ impl Reader {
             Some(ErrorCode::OffsetOutOfRange) if cluster.may_be_trimmed(at) => {
                 self.reset_position(at, offset).await;
             }
-            Some(ErrorCode::CorruptMessage) if cluster.may_be_corrupt() => {
+            Some(ErrorCode::CorruptMessage) if cluster.may_be_corrupt(at) => {
                 cluster.mark("a fetch of corrupt records was rejected");
             }
             Some(ErrorCode::CorruptMessage) if super::tiered::may_corrupt(&cluster, at) => {

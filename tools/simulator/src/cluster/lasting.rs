@@ -9,9 +9,9 @@ use super::topic_kind::TopicKind;
 use super::{Cluster, Feature, TopicPartition, bulk, corrupt_batches, drives, stored};
 use crate::corruption;
 use runtime::sim::{DiskOperation, FaultRule};
-use runtime::time::timeout;
+use runtime::time::{Instant, timeout};
 use std::cell::RefCell;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io::ErrorKind;
 use std::rc::Rc;
 use std::time::Duration;
@@ -26,6 +26,8 @@ pub struct Lasting {
     corrupt: Replicas,
     failing: Replicas,
     without_drive: Replicas,
+    /// Partitions whose only replica has had read errors, with the time at which those ended.
+    unreadable: RefCell<BTreeMap<TopicPartition, Option<Instant>>>,
 }
 
 impl Lasting {
@@ -41,6 +43,11 @@ impl Lasting {
     /// Whether the replica was ever corrupted.
     pub fn is_corrupt(&self, at: &TopicPartition, node: usize) -> bool {
         self.corrupt.borrow().contains(&(at.clone(), node))
+    }
+
+    /// Whether the partition's only replica had read errors at most this long ago.
+    pub fn was_unreadable_within(&self, at: &TopicPartition, time: Duration) -> bool {
+        self.unreadable.borrow().get(at).is_some_and(|end| end.is_none_or(|it| it.elapsed() < time))
     }
 
     /// Whether the replica cannot be counted towards its partition's majority.
@@ -105,6 +112,9 @@ pub async fn fail_partition(cluster: &Rc<Cluster>) {
     if cluster.below(3) == 0 && (!cluster.has(Feature::Extents) || drives::has_several(cluster)) {
         operations.push(DiskOperation::Read);
         error = ErrorKind::Other;
+        if cluster.plan.all_topics().iter().any(|(name, it)| *name == at.0 && it.replication == 1) {
+            cluster.lasting.unreadable.borrow_mut().insert(at.clone(), None);
+        }
         // A failed sync of the whole file system stops the node.
         operations.extend((!cluster.plan.syncs_file_system()).then_some(DiskOperation::Sync));
     }
@@ -137,5 +147,8 @@ async fn bulk_partition_led_by(cluster: &Rc<Cluster>, node: usize) -> Option<Top
 pub fn heal(cluster: &Cluster) {
     for (_, node) in cluster.lasting.failing.take() {
         cluster.nodes[node].with_disk(|disk| disk.faults_mut().permanent.clear());
+    }
+    for end in cluster.lasting.unreadable.borrow_mut().values_mut() {
+        end.get_or_insert_with(Instant::now);
     }
 }

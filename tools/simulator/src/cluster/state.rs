@@ -251,9 +251,11 @@ impl Cluster {
     }
 
     /// Whether a response that arrives now may concern corrupt records.
-    pub fn may_be_corrupt(&self) -> bool {
+    pub fn may_be_corrupt(&self, at: &TopicPartition) -> bool {
         const RESPONSE_DELAY_MAX: Duration = Duration::from_secs(60);
-        self.corrupted.get() || self.corruption_ended_within(RESPONSE_DELAY_MAX)
+        self.corrupted.get()
+            || self.corruption_ended_within(RESPONSE_DELAY_MAX)
+            || self.lasting.was_unreadable_within(at, RESPONSE_DELAY_MAX)
     }
 
     /// Whether flipped bits were restored, or a drive returned, at most this long ago.

@@ -229,7 +229,7 @@ impl PollingClient {
                 self.consumer().seek(*partition, Start::Earliest).expect("it is assigned");
             }
             Some(ErrorCode::CorruptMessage)
-                if cluster.may_be_corrupt() || tiered::may_corrupt(&cluster, &at) =>
+                if cluster.may_be_corrupt(&at) || tiered::may_corrupt(&cluster, &at) =>
             {
                 self.stopped.push((*partition, Instant::now() + RETRY_PAUSE));
             }
