@@ -168,7 +168,7 @@ fn shards_are_pinned_by_default_only_when_they_fill_the_cpu_set() {
     let affinities = |shards: usize, settings: &[&str]| {
         let data = tempfile::tempdir().unwrap();
         let node = Node::start(data.path(), shards, settings);
-        // glommio's spare threads inherit their shard's name and affinity.
+        // glommio's spare threads inherit their shard's name.
         BTreeSet::from_iter(thread_status(&node, "shard-", "Cpus_allowed_list:"))
     };
     let pinned =

@@ -12,10 +12,11 @@ use crate::node::{Node, eventually};
 /// Of a produce that is synced through the commit thread, and of its fetch.
 const ALLOCATIONS_MAX: u64 = 36;
 
-#[test]
+#[cfg_attr(not(feature = "glommio"), test)]
+#[cfg_attr(feature = "glommio", expect(dead_code, reason = "the limit is the built-in executor's"))]
 fn a_produce_and_its_fetch_stay_within_their_allocations() {
-    if !cfg!(all(target_arch = "x86_64", target_env = "gnu")) || cfg!(feature = "glommio") {
-        return testkit::skip("allocations are pinned for the default build on x86-64 with glibc");
+    if !cfg!(all(target_arch = "x86_64", target_env = "gnu")) {
+        return testkit::skip("allocations are pinned for x86-64 with glibc");
     }
     let dir = tempfile::tempdir().unwrap();
     let (library, counts) = (dir.path().join("count.so"), dir.path().join("counts"));

@@ -1,7 +1,7 @@
 //! Guarantees of shards and their mailboxes on real threads.
 
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, OnceLock};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use runtime::shards::{self, Context, Options, Pinning, ShardId};
@@ -181,12 +181,14 @@ fn pinned_spinning_shards_start_and_stop() {
     }
 }
 
+// glommio's shards never enter that class.
+#[cfg(not(feature = "glommio"))]
 #[test]
 fn a_spinning_shard_leaves_the_real_time_class() {
     // SAFETY: a plain system call.
     let is_realtime = |thread| unsafe { libc::sched_getscheduler(thread) } & libc::SCHED_FIFO != 0;
     let (spin, realtime) = (Duration::from_secs(3600), shards::Realtime::IfGranted);
-    let seen = Arc::new(OnceLock::new());
+    let seen = Arc::new(std::sync::OnceLock::new());
     let report = Arc::clone(&seen);
     shards::run(Options { spin, realtime, ..options(1) }, move |_: Context<()>| {
         let report = Arc::clone(&report);
@@ -202,7 +204,7 @@ fn a_spinning_shard_leaves_the_real_time_class() {
     .unwrap();
     let (was_granted, has_left) = *seen.get().unwrap();
     if !was_granted {
-        return testkit::skip("this host or executor grants no real-time priority");
+        return testkit::skip("this host grants no real-time priority");
     }
     assert!(has_left, "the shard starves the other threads of its CPU");
 }

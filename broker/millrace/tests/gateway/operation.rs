@@ -72,7 +72,7 @@ fn the_threads_of_the_http_ports_keep_off_the_cpu_of_a_polling_shard() {
     let node =
         Node::start(data.path(), 1, &["millrace.shards.pin=true", "millrace.shards.spin.us=50"]);
     gateway(&node, NDJSON).call("POST /topics/t/records", "1");
-    let cpus_of = |prefix: &str| {
+    let cpus_of = |prefix: &str, pinned_only: bool| {
         let mut cpus = BTreeSet::new();
         for task in std::fs::read_dir(format!("/proc/{}/task", node.id())).unwrap().flatten() {
             let name = std::fs::read_to_string(task.path().join("comm")).unwrap_or_default();
@@ -80,12 +80,14 @@ fn the_threads_of_the_http_ports_keep_off_the_cpu_of_a_polling_shard() {
                 rustix::process::Pid::from_raw(task.file_name().to_str().unwrap().parse().unwrap());
             if let Ok(set) = rustix::thread::sched_getaffinity(id)
                 && name.starts_with(prefix)
+                && (!pinned_only || set.count() == 1)
             {
                 cpus.extend((0..rustix::thread::CpuSet::MAX_CPU).filter(|cpu| set.is_set(*cpu)));
             }
         }
         cpus
     };
-    let (shard, http) = (cpus_of("shard-"), cpus_of("http"));
+    // glommio's blocking pool has its shard's name, and is not pinned.
+    let (shard, http) = (cpus_of("shard-", cfg!(feature = "glommio")), cpus_of("http", false));
     assert!(shard.len() == 1 && !http.is_empty() && http.is_disjoint(&shard), "{shard:?} {http:?}");
 }

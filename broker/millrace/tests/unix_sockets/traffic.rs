@@ -51,7 +51,8 @@ fn a_node_with_nothing_but_a_socket_serves_the_command_line() {
 
 #[test]
 fn a_connection_follows_its_traffic_with_its_principal_on_every_backend() {
-    for backend in ["auto", "epoll"] {
+    let backends: &[&str] = if cfg!(feature = "glommio") { &["auto"] } else { &["auto", "epoll"] };
+    for backend in backends {
         let (site, http) = (Site::new(), format!("127.0.0.1:{}", free_port()));
         let lines = format!(
             "millrace.io.backend={backend}\nmillrace.metrics.listen={http}\n{}\nsuper.users=Local:{}",
