@@ -156,12 +156,16 @@ impl<'a> Session<'a> {
 
     fn step(&mut self, name: &str, measure: impl FnOnce(&mut Self) -> Result<()>) -> Result<()> {
         eprintln!("{name}");
-        if self.request.settings.waits_for_device {
-            host::wait_for_idle_device(&self.request.place.dir, IDLE_DEVICE_TIMEOUT);
-        }
+        self.wait_for_device();
         let result = measure(self);
         self.results.check(name, result);
         self.results.write(&self.request.out)
+    }
+
+    fn wait_for_device(&self) {
+        if self.request.settings.waits_for_device {
+            host::wait_for_idle_device(&self.request.place.dir, IDLE_DEVICE_TIMEOUT);
+        }
     }
 
     fn probe_host(&mut self) -> Result<()> {
@@ -196,6 +200,8 @@ impl<'a> Session<'a> {
         let Request { place, settings, durabilities, .. } = request;
         let mut stage = Stage::new(cluster, system, Durability::Memory, settings, place)?;
         warm_up_new_nodes(&mut stage).context("warming up")?;
+        // Kafka's warm-up leaves gigabytes of dirty pages, which would delay its first syncs.
+        self.wait_for_device();
         let mut stacks: Vec<Stack> = request.stacks_on(Some(system)).collect();
         if self.is_reversed {
             stacks.reverse();
