@@ -130,7 +130,8 @@ fn within(bytes: &Bytes, request: ReadRequest) -> Option<log::ReadBatches> {
         }
         (end, next_offset) = (end + header.size, header.next_offset());
     }
-    (!bytes.is_empty()).then(|| log::ReadBatches { bytes: bytes.slice(..end), next_offset })
+    let kept = runtime::buffer_pool::prefix(bytes, end, bytes.len());
+    (!bytes.is_empty()).then_some(log::ReadBatches { bytes: kept, next_offset })
 }
 
 #[cfg(test)]

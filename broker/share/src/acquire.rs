@@ -232,7 +232,9 @@ fn take(
         ranges.get(next).is_some_and(|range| range.first_offset <= batch.last_offset)
     };
     let batches = batches.into_iter().filter(|(batch, _)| is_acquired(batch));
-    Acquired { batches: batches.map(|(_, bytes)| bytes).collect(), ranges }
+    let mut batches: Vec<Bytes> = batches.map(|(_, bytes)| bytes).collect();
+    runtime::buffer_pool::detach_if_sparse(&mut batches, read.bytes);
+    Acquired { batches, ranges }
 }
 
 /// Splits a read into batches.

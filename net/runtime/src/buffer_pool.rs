@@ -115,6 +115,21 @@ pub fn freeze(mut buffer: Vec<u8>) -> Bytes {
     if is_sparse { Bytes::copy_from_slice(&lent.buffer) } else { Bytes::from_owner(lent) }
 }
 
+/// Copies these slices of a buffer if they use less than half of it. Memory budgets count a slice
+/// by its length, but it keeps the whole buffer alive.
+pub fn detach_if_sparse(slices: &mut [Bytes], buffer_bytes: usize) {
+    if slices.iter().map(Bytes::len).sum::<usize>() < buffer_bytes / 2 {
+        slices.iter_mut().for_each(|slice| *slice = Bytes::copy_from_slice(slice));
+    }
+}
+
+/// The first `len` of these bytes of a buffer; see [`detach_if_sparse`].
+pub fn prefix(bytes: &Bytes, len: usize, buffer_bytes: usize) -> Bytes {
+    let mut prefix = bytes.slice(..len);
+    detach_if_sparse(std::slice::from_mut(&mut prefix), buffer_bytes);
+    prefix
+}
+
 /// Frees this thread's unused buffers.
 pub fn release() {
     POOL.with_borrow_mut(|pool| {

@@ -375,3 +375,23 @@ fn the_largest_timestamp_is_found_with_its_first_record() {
         assert_eq!((hit.timestamp, hit.offset, hit.leader_epoch), (90, 1, 1));
     });
 }
+
+#[test]
+fn a_read_that_stops_early_does_not_keep_its_whole_buffer() {
+    runtime::block_on(async {
+        let scratch = Scratch::new();
+        let dir = scratch.path().join("t-0");
+        let log = open(&store(), &dir, LogConfig::default(), LogState::new(0, NOW));
+        let mut model = Model::default();
+        for bytes in [10, 900_000] {
+            log.append(&[model.append(&[NOW], bytes, Codec::None)], &[]).await.unwrap();
+        }
+        for (bytes_max, offset_end) in [(20_000, i64::MAX), (300_000, i64::MAX), (4 << 20, 1)] {
+            let request = ReadRequest { bytes_max, offset_end, ..everything(0) };
+            let bytes = log.read(request).await.unwrap().bytes;
+            assert_eq!(bytes, model.batches[0].bytes);
+            let len = bytes.len();
+            assert_eq!(bytes.try_into_mut().ok().map(|it| it.capacity()), Some(len), "{request:?}");
+        }
+    });
+}

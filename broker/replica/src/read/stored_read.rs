@@ -9,6 +9,7 @@ use std::ops::Range;
 
 use bytes::Bytes;
 use local_store::log::{ReadBatches, ReadRequest};
+use runtime::buffer_pool::detach_if_sparse;
 
 /// Minimum size of the reads that follow one without records.
 const SKIP_BYTES_MIN: usize = 64 << 10;
@@ -57,6 +58,8 @@ impl StoredRead {
         }
         self.is_done |= run.end == 0 || self.bytes > 0 || !self.has_more();
         self.push(&read.bytes, run);
+        detach_if_sparse(&mut self.records, read.bytes.len());
+        detach_if_sparse(self.last_empty.as_mut_slice(), read.bytes.len());
     }
 
     fn push(&mut self, bytes: &Bytes, run: Range<usize>) {
@@ -122,6 +125,19 @@ mod tests {
         assert_eq!(fetch(&["rrr", "r"], 1 << 20, true), [0, 1, 2]);
         assert_eq!(fetch(&["ereerre", "r"], 1 << 20, true), [1, 4, 5]);
         assert_eq!(fetch(&["e", "ee", "err", "r"], 1 << 20, true), [4, 5]);
+    }
+
+    #[test]
+    fn a_response_keeps_the_buffer_only_if_it_uses_half_of_it() {
+        for (kinds, is_kept) in [("rrer", true), ("eere", false), ("eeee", false)] {
+            let request =
+                ReadRequest { offset: 0, bytes_max: 1 << 20, min_one_batch: true, offset_end: 4 };
+            let (mut read, buffer) = (StoredRead::new(request), batches(0, kinds));
+            read.accept(&buffer);
+            let response = read.finish();
+            assert!(!response.is_empty());
+            assert_eq!(!buffer.bytes.is_unique(), is_kept, "{kinds}");
+        }
     }
 
     #[test]

@@ -226,7 +226,7 @@ impl Log {
             position: scan.position + end as u64,
         };
         self.inner.borrow_mut().segments.add_hint(offset, hint);
-        Ok(Some(ReadBatches { bytes: bytes.slice(..end), next_offset }))
+        Ok(Some(ReadBatches { bytes: scan.keep(end), next_offset }))
     }
 }
 

@@ -131,6 +131,11 @@ impl SegmentScan {
         if start < self.window.len() { self.window.slice(start..) } else { Bytes::new() }
     }
 
+    /// The first `len` of those bytes, for a caller that keeps them longer than the scan.
+    pub fn keep(&self, len: usize) -> Bytes {
+        runtime::buffer_pool::prefix(&self.buffered(), len, self.window.len())
+    }
+
     /// Exactly `len` bytes at the cursor. Fails if they extend past the limit.
     pub async fn peek(&mut self, len: usize) -> Result<Bytes, LogError> {
         let start = (self.position - self.window_start) as usize;
