@@ -1,6 +1,6 @@
 //! A transaction that no coordinator knows: what it does to readers, and how an operator ends it.
 
-use std::process::Command;
+use std::process::{Command, Output};
 
 use protocol::messages::TransactionalId;
 use protocol::messages::fetch_response::PartitionData;
@@ -55,11 +55,14 @@ fn read_committed(cluster: &Cluster, node: usize, end: i64) -> PartitionData {
     })
 }
 
+fn run(cluster: &Cluster, words: &str) -> Output {
+    let mut command = Command::new(binary());
+    command.args(words.split(' ')).args(["-b", &cluster.bootstrap()]).output().unwrap()
+}
+
 /// The output of a client command, or its error message.
 fn millrace(cluster: &Cluster, words: &str) -> Result<String, String> {
-    let mut command = Command::new(binary());
-    let output =
-        command.args(words.split(' ')).args(["-b", &cluster.bootstrap()]).output().unwrap();
+    let output = run(cluster, words);
     let printed = |bytes| String::from_utf8(bytes).unwrap();
     if output.status.success() { Ok(printed(output.stdout)) } else { Err(printed(output.stderr)) }
 }
@@ -90,6 +93,8 @@ fn a_hanging_transaction_holds_back_every_replica_until_an_operator_aborts_it() 
         printed.lines().map(|line| line.rsplit('\t').next().unwrap().to_owned()).collect()
     };
     assert_eq!(consume("read_committed"), ["before"]);
+    let notes = || String::from_utf8(run(&cluster, "consume t --isolation read_committed").stderr);
+    assert!(notes().unwrap().contains("transaction hides all records of t-0 from offset 1 on"));
     let listed = millrace(&cluster, "txn list --topic t").unwrap();
     assert!(listed.contains("(hanging)") && listed.contains("7000"), "{listed}");
 
@@ -105,5 +110,6 @@ fn a_hanging_transaction_holds_back_every_replica_until_an_operator_aborts_it() 
         assert_eq!((data.last_stable_offset, aborted), (4, vec![(PRODUCER_ID, 1)]), "node {node}");
     }
     assert_eq!(consume("read_committed"), ["before", "after"]);
+    assert_eq!(notes().unwrap(), "");
     assert_eq!(consume("read_uncommitted"), ["before", "hanging", "after"]);
 }

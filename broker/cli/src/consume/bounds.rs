@@ -5,7 +5,7 @@ use super::last;
 use crate::output::note;
 use crate::position::{Position, now_ms, show};
 use anyhow::Result;
-use client::{Consumer, Start, TopicOffsets};
+use client::{Consumer, Isolation, Partitions, Start, TopicOffsets};
 
 pub enum Ends {
     /// Reading never ends.
@@ -27,6 +27,11 @@ impl Ends {
             }
             until => until.unwrap_or(Position::END),
         };
+        if args.isolation() == Isolation::ReadCommitted && !args.follows() {
+            for topic in topics {
+                note_open_transaction(consumer, topic, args.partition)?;
+            }
+        }
         let mut offsets = until.locate(consumer, topics, args.partition)?;
         if let (Position::At(Start::Offset(offset)), true) = (until, args.follows()) {
             offsets.values_mut().for_each(|end| *end = offset);
@@ -47,6 +52,21 @@ impl Ends {
         let all = positions.iter().map(|(partition, offset)| left((partition, *offset)));
         matches!(self, Ends::Offsets(_)).then(|| all.fold(0, u64::saturating_add))
     }
+}
+
+/// Without this note, an export that ends at the last stable offset would look complete.
+fn note_open_transaction(consumer: &mut Consumer, topic: &str, only: Option<i32>) -> Result<()> {
+    // In this order, a record that arrives in between does not look like an open transaction.
+    let ends = Partitions::of(consumer.client()).offsets(topic, only, Start::End)?;
+    let mut stable = consumer.locate(&[topic.to_owned()], only, Start::End)?;
+    stable.retain(|(_, partition), offset| ends.get(partition).is_some_and(|end| *offset < *end));
+    if let Some(((_, partition), offset)) = stable.first_key_value() {
+        note(&format!(
+            "millrace: an open transaction hides all records of {topic}-{partition} from offset \
+             {offset} on; `millrace txn list --topic {topic}` lists all such transactions"
+        ));
+    }
+    Ok(())
 }
 
 /// The first offset to read in each partition.
