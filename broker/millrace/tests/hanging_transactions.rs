@@ -94,7 +94,7 @@ fn a_hanging_transaction_holds_back_every_replica_until_an_operator_aborts_it() 
     };
     assert_eq!(consume("read_committed"), ["before"]);
     let notes = || String::from_utf8(run(&cluster, "consume t --isolation read_committed").stderr);
-    assert!(notes().unwrap().contains("transaction hides all records of t-0 from offset 1 on"));
+    assert!(notes().unwrap().contains("transactions hide the later records of 1 partition(s)"));
     let listed = millrace(&cluster, "txn list --topic t").unwrap();
     assert!(listed.contains("(hanging)") && listed.contains("7000"), "{listed}");
 

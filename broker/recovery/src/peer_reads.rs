@@ -130,7 +130,7 @@ fn within(bytes: &Bytes, request: ReadRequest) -> Option<log::ReadBatches> {
         }
         (end, next_offset) = (end + header.size, header.next_offset());
     }
-    let kept = runtime::buffer_pool::prefix(bytes, end, bytes.len());
+    let kept = runtime::buffer_pool::slice(bytes, 0..end);
     (!bytes.is_empty()).then_some(log::ReadBatches { bytes: kept, next_offset })
 }
 

@@ -28,8 +28,6 @@ use crate::loader::{LoadedIndex, Loader};
 use crate::lookup::TimestampSearch;
 use crate::state::RemoteState;
 
-/// A smaller fraction of a block is copied, so that a response does not keep the block in memory.
-const SHARED_FRACTION_MIN: usize = 8;
 /// How long retention waits for an index before it continues with other segments.
 const INDEX_WAIT_MAX: Duration = Duration::from_secs(5);
 
@@ -245,9 +243,6 @@ fn select(block: &Bytes, request: ReadRequest) -> ReadBatches {
         }
         (range.end, next_offset) = (range.end + header.size, header.next_offset());
     }
-    let bytes = match range.len() < block.len() / SHARED_FRACTION_MIN {
-        true => Bytes::copy_from_slice(&block[range]),
-        false => block.slice(range),
-    };
+    let bytes = runtime::buffer_pool::slice(block, range);
     ReadBatches { bytes, next_offset }
 }

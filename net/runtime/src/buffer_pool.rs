@@ -10,6 +10,7 @@
 
 use std::cell::RefCell;
 use std::collections::VecDeque;
+use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::mpsc::{Receiver, Sender, channel};
@@ -123,11 +124,11 @@ pub fn detach_if_sparse(slices: &mut [Bytes], buffer_bytes: usize) {
     }
 }
 
-/// The first `len` of these bytes of a buffer; see [`detach_if_sparse`].
-pub fn prefix(bytes: &Bytes, len: usize, buffer_bytes: usize) -> Bytes {
-    let mut prefix = bytes.slice(..len);
-    detach_if_sparse(std::slice::from_mut(&mut prefix), buffer_bytes);
-    prefix
+/// One range of a buffer, copied if it is small; see [`detach_if_sparse`].
+pub fn slice(buffer: &Bytes, range: Range<usize>) -> Bytes {
+    let mut slice = buffer.slice(range);
+    detach_if_sparse(std::slice::from_mut(&mut slice), buffer.len());
+    slice
 }
 
 /// Frees this thread's unused buffers.

@@ -27,10 +27,8 @@ impl Ends {
             }
             until => until.unwrap_or(Position::END),
         };
-        if args.isolation() == Isolation::ReadCommitted && !args.follows() {
-            for topic in topics {
-                note_open_transaction(consumer, topic, args.partition)?;
-            }
+        if args.isolation() == Isolation::ReadCommitted && until == Position::END {
+            return stable_ends(consumer, topics, args.partition).map(Ends::Offsets);
         }
         let mut offsets = until.locate(consumer, topics, args.partition)?;
         if let (Position::At(Start::Offset(offset)), true) = (until, args.follows()) {
@@ -54,19 +52,27 @@ impl Ends {
     }
 }
 
-/// Without this note, an export that ends at the last stable offset would look complete.
-fn note_open_transaction(consumer: &mut Consumer, topic: &str, only: Option<i32>) -> Result<()> {
-    // In this order, a record that arrives in between does not look like an open transaction.
-    let ends = Partitions::of(consumer.client()).offsets(topic, only, Start::End)?;
-    let mut stable = consumer.locate(&[topic.to_owned()], only, Start::End)?;
-    stable.retain(|(_, partition), offset| ends.get(partition).is_some_and(|end| *offset < *end));
-    if let Some(((_, partition), offset)) = stable.first_key_value() {
-        note(&format!(
-            "millrace: an open transaction hides all records of {topic}-{partition} from offset \
-             {offset} on; `millrace txn list --topic {topic}` lists all such transactions"
-        ));
+/// The last stable offsets. Notes an open transaction, because an export would look complete.
+fn stable_ends(
+    consumer: &mut Consumer,
+    topics: &[String],
+    only: Option<i32>,
+) -> Result<TopicOffsets> {
+    let mut all = TopicOffsets::new();
+    for topic in topics {
+        // In this order, a record that arrives in between does not look like an open transaction.
+        let ends = Partitions::of(consumer.client()).offsets(topic, only, Start::End)?;
+        let stable = consumer.locate(std::slice::from_ref(topic), only, Start::End)?;
+        let open = stable.iter().filter(|((_, index), offset)| Some(*offset) < ends.get(index));
+        if let count @ 1.. = open.count() {
+            note(&format!(
+                "millrace: open transactions hide the later records of {count} partition(s); see \
+                 `millrace txn list --topic {topic}`"
+            ));
+        }
+        all.extend(stable);
     }
-    Ok(())
+    Ok(all)
 }
 
 /// The first offset to read in each partition.

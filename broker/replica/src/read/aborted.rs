@@ -184,7 +184,7 @@ fn truncate(read: &mut Read, end_offset: i64) {
     for records in &mut read.records {
         let kept = headers(records).take_while(|header| header.base_offset < end_offset);
         let bytes = kept.map(|header| header.size).sum();
-        *records = runtime::buffer_pool::prefix(records, bytes, records.len());
+        *records = runtime::buffer_pool::slice(records, 0..bytes);
     }
     read.records.retain(|records| !records.is_empty());
     (read.bytes, read.has_more) = (read.records.iter().map(Bytes::len).sum(), true);

@@ -133,7 +133,8 @@ impl SegmentScan {
 
     /// The first `len` of those bytes, for a caller that keeps them longer than the scan.
     pub fn keep(&self, len: usize) -> Bytes {
-        runtime::buffer_pool::prefix(&self.buffered(), len, self.window.len())
+        let start = (self.position - self.window_start) as usize;
+        runtime::buffer_pool::slice(&self.window, start..start + len)
     }
 
     /// Exactly `len` bytes at the cursor. Fails if they extend past the limit.
