@@ -74,6 +74,30 @@ impl EpochBumps {
     }
 }
 
+/// Whether an anomaly only repeats one of these duplicates. The checker orders reads by their
+/// values, so a consumer that passes a value with two offsets seems to go back. That is accepted
+/// only if the consumer read consecutive offsets.
+pub fn follows_from(duplicates: &[Anomaly], anomaly: &Anomaly, history: &History) -> bool {
+    let (Anomaly::NonmonotonicPoll { partition, op, from, to }
+    | Anomaly::IntNonmonotonicPoll { partition, op, from, to }) = *anomaly
+    else {
+        return false;
+    };
+    let is_involved = |it: &Anomaly| match it {
+        Anomaly::Duplicate { value, .. } => [from, to].contains(value),
+        _ => false,
+    };
+    if !duplicates.iter().any(is_involved) {
+        return false;
+    }
+    let process = history.ops().iter().find(|it| it.id == op).map(|it| it.process);
+    let ops = history.ops().iter().filter(|it| Some(it.process) == process);
+    let reads = ops.flat_map(|it| history.reads(it)).filter(|read| read.partition == partition);
+    let steps = reads.clone().zip(reads.skip(1));
+    let mut steps = steps.filter(|(a, b)| (a.value, b.value) == (from, to)).peekable();
+    steps.peek().is_some() && steps.all(|(a, b)| a.offset + 1 == b.offset)
+}
+
 /// The time that a line begins with, `SECONDS.MILLISECONDS`.
 fn time(line: &str) -> Option<u64> {
     let (seconds, millis) = line.split_once(' ')?.0.split_once('.')?;
@@ -130,6 +154,21 @@ mod tests {
         assert!(!is_explained(librdkafka, 6_000_000, 9_000_000));
         assert!(!is_explained(librdkafka, 1_000_000, 4_999_999));
         assert!(!is_explained(LIBRDKAFKA_PRODUCERS.end, 4_000_000, 9_000_000), "another client");
+    }
+
+    #[test]
+    fn reading_past_a_duplicate_follows_from_it_and_going_back_to_it_does_not() {
+        for (value, offset, follows) in [(7, 9, true), (7, 4, false), (3, 9, false)] {
+            let mut builder = History::builder();
+            let partition = builder.partition("chaos-3");
+            let op = builder.invoke(1, OpKind::Poll, 0);
+            builder.read(op, partition, 8, 5);
+            builder.read(op, partition, offset, value);
+            builder.complete(op, Outcome::Ok, 1);
+            let duplicate = Anomaly::Duplicate { partition, value: 7, offsets: vec![4, 9] };
+            let anomaly = Anomaly::IntNonmonotonicPoll { partition, op, from: 5, to: value };
+            assert_eq!(follows_from(&[duplicate], &anomaly, &builder.finish()), follows);
+        }
     }
 
     #[test]

@@ -1,6 +1,6 @@
 //! The checker's verdict on a run.
 
-use crate::epoch_bumps::EpochBumps;
+use crate::epoch_bumps::{EpochBumps, follows_from};
 use anyhow::{Context, Result};
 use checker::{Anomaly, Metrics, Options, Report};
 use std::fs::File;
@@ -31,8 +31,9 @@ pub fn check_history(path: &Path, read_to_the_end: bool) -> Result<Verdict> {
         true => EpochBumps::default(),
         false => EpochBumps::beside(path)?,
     };
-    let (explained, anomalies): (Vec<_>, Vec<_>) =
+    let (explained, mut anomalies): (Vec<_>, Vec<_>) =
         anomalies.into_iter().partition(|a| epoch_bumps.explain(a, &history));
+    anomalies.retain(|anomaly| !follows_from(&explained, anomaly, &history));
     let in_words = |anomalies: Vec<Anomaly>| {
         let report = Report { anomalies, ..Report::default() };
         report.describe(&history, LISTED_MAX).lines().map(str::to_owned).collect()
