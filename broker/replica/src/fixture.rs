@@ -135,6 +135,14 @@ pub fn log_of(partition: &Partition) -> Rc<Log> {
     partition.log.clone()
 }
 
+/// A transactional batch of producer 7 at offset 0.
+pub fn transactional_batch() -> Bytes {
+    let producer = ProducerFields { producer_id: 7, producer_epoch: 0, base_sequence: 0 };
+    let mut batch = BatchBuilder::new().leader_epoch(0).producer(producer).transactional(true);
+    batch.push(0, Some(b"k"), Some(b"v"), &[]).unwrap();
+    Bytes::copy_from_slice(batch.finish().unwrap())
+}
+
 /// Applies an event to a partition's state, past the parts that would.
 pub fn change_state<T>(partition: &Partition, event: impl FnOnce(&mut PartitionState) -> T) -> T {
     event(&mut partition.state.borrow_mut())

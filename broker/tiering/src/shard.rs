@@ -74,7 +74,7 @@ impl TieringShard {
 }
 
 /// The scheduler and the parts below it, lowest first.
-fn scheduler(replicas: &ReplicaShard, client: Option<StoreClient>) -> Rc<Scheduler> {
+pub(crate) fn scheduler(replicas: &ReplicaShard, client: Option<StoreClient>) -> Rc<Scheduler> {
     let ReplicaShard { shard, images, partitions, raft, observers, log_start, .. } = replicas;
     let ReplicaShard { reader, aborts, read_fallback, checkpointer, backlog, flusher, .. } =
         replicas;

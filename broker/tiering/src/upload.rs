@@ -69,6 +69,10 @@ struct Upload<'a> {
     /// The number of the next part.
     part: u32,
     has_transactions: bool,
+    /// The transactions of the batches that were read.
+    outcomes: Outcomes,
+    /// The log's count of rewrites before the first read.
+    rewrites: u64,
     uploaded: Uploaded,
     /// [`LOSS_DELAY`] has passed.
     accepts_loss: bool,
@@ -176,6 +180,8 @@ impl Uploader {
             offset: name.base_offset,
             part: 0,
             has_transactions: false,
+            outcomes: Outcomes::until(name.end_offset),
+            rewrites: partition.log_summary().rewrites,
             uploaded: Uploaded::default(),
             accepts_loss: false,
             writes: VecDeque::new(),
@@ -211,6 +217,7 @@ impl Upload<'_> {
                 && self.may_accept_loss().await?
             {
                 self.index.push_lost(lost_until);
+                self.outcomes.lose(self.offset);
                 self.offset = lost_until;
             }
         }
@@ -312,7 +319,8 @@ impl Upload<'_> {
                 Salvaged::LostUntil(lost_until) => return Ok(Some(lost_until)),
             };
             let mut expected = self.offset;
-            for header in record::batches(&read.bytes).map_while(Result::ok).map(|it| it.header) {
+            for batch in record::batches(&read.bytes).map_while(Result::ok) {
+                let header = batch.header;
                 let first = header.base_offset.min(expected);
                 expected = header.next_offset();
                 self.uploaded.has_gaps |= i64::from(header.records_count) < expected - first;
@@ -320,6 +328,7 @@ impl Upload<'_> {
                     .then_some((header.partition_leader_epoch, header.crc));
                 block.max_timestamp = block.max_timestamp.max(header.max_timestamp);
                 self.has_transactions |= header.is_transactional();
+                self.outcomes.apply(&header, batch.bytes());
                 self.index.note_epoch(&header, self.offset);
             }
             block.crc = record::crc32c_append(block.crc, &read.bytes);
@@ -344,21 +353,40 @@ impl Upload<'_> {
     }
 
     /// The transactions that were not committed: from the transaction indexes, or from the batches
-    /// if no replica has valid ones.
+    /// if no replica has valid ones or compaction may have removed a batch that was read. Starting
+    /// again instead would never end on a busy partition.
     async fn aborted(&mut self) -> Result<Vec<Aborted>, ReadError> {
-        let name = self.index.name;
-        loop {
+        let indexed = loop {
             match self.indexed_aborts().await {
-                Err(ReadError::Corrupt) if self.may_accept_loss().await? => break,
+                Ok(found) if self.partition.log_summary().rewrites != self.rewrites => {
+                    break Some(found);
+                }
+                Err(ReadError::Corrupt) if self.may_accept_loss().await? => break None,
                 Err(ReadError::Corrupt) => {}
                 found => return found,
             }
+        };
+        self.uploader.salvage.scan(self.partition, self.offset, &mut self.outcomes).await?;
+        let mut aborted = std::mem::take(&mut self.outcomes).finish();
+        // Only the indexes know the outcomes beyond lost records.
+        if let Some(indexed) = indexed.filter(|_| aborted.iter().any(Aborted::is_undecided)) {
+            for transaction in aborted {
+                self.check_not_removed(transaction.first_offset).await?;
+            }
+            return Ok(indexed);
         }
-        let mut outcomes = Outcomes::until(name.end_offset);
-        self.uploader.salvage.scan(self.partition, name.base_offset, &mut outcomes).await?;
-        let mut aborted = outcomes.finish();
         aborted.retain(|it| !(it.is_undecided() && Mutant::UndecidedCountsAsCommitted.is_on()));
         Ok(aborted)
+    }
+
+    /// Fails if compaction has removed the records of the batch at `offset`.
+    async fn check_not_removed(&self, offset: i64) -> Result<(), ReadError> {
+        let Salvaged::Batches(read) = self.read(offset).await? else {
+            return Err(ReadError::Storage);
+        };
+        let first = record::BatchHeader::parse_prefix(&read.bytes);
+        let is_kept = first.is_ok_and(|it| it.base_offset == offset && it.records_count > 0);
+        is_kept.then_some(()).ok_or(ReadError::Storage)
     }
 
     async fn indexed_aborts(&self) -> Result<Vec<Aborted>, ReadError> {
@@ -401,3 +429,6 @@ impl Upload<'_> {
         }
     }
 }
+
+#[cfg(test)]
+mod tests;

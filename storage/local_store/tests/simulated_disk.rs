@@ -166,17 +166,42 @@ fn a_failed_sync_of_one_piece_of_a_bulk_write_fails_the_log() {
     });
 }
 
+async fn with_obsolete_records() -> Rc<Log> {
+    let log = compacted::open(Path::new(DIR), LogState::new(0, compacted::NOW));
+    for offset in 0..60 {
+        let mut batch = BatchBuilder::new().base_offset(offset).leader_epoch(0);
+        batch.push(compacted::NOW, Some(&[offset as u8 % 40]), Some(b"value"), &[]).unwrap();
+        let batch = bytes::Bytes::copy_from_slice(batch.finish().unwrap());
+        log.append(&[batch], &[]).await.unwrap();
+    }
+    log.mark_checkpointed(&log.sync().await.unwrap());
+    log
+}
+
+#[test]
+fn a_swap_that_the_next_listing_completes_counts_as_a_rewrite() {
+    on_a_disk(|node| async move {
+        let log = with_obsolete_records().await;
+        let read = async || (log.rewrites(), log.read(everything(0)).await.unwrap().bytes);
+        let before = read().await;
+        let (path, operation, error) = (format!("*{DIR}"), DiskOperation::Sync, ErrorKind::Other);
+        node.with_disk(|disk| disk.fail(FaultRule { path, operation, error, times: 1 }));
+        log.compact(compacted::NOW, CompactionBounds::NONE, compacted::MAP_BYTES)
+            .await
+            .unwrap_err();
+        let failed = read().await;
+        log.recheck_files();
+        let listed = read().await;
+        assert_ne!(listed.1, before.1);
+        assert_ne!(listed.0, before.0);
+        assert_eq!(listed, failed);
+    });
+}
+
 #[test]
 fn a_compaction_that_runs_out_of_space_removes_its_files() {
     on_a_disk(|node| async move {
-        let log = compacted::open(Path::new(DIR), LogState::new(0, compacted::NOW));
-        for offset in 0..60 {
-            let mut batch = BatchBuilder::new().base_offset(offset).leader_epoch(0);
-            batch.push(compacted::NOW, Some(&[offset as u8 % 40]), Some(b"value"), &[]).unwrap();
-            let batch = bytes::Bytes::copy_from_slice(batch.finish().unwrap());
-            log.append(&[batch], &[]).await.unwrap();
-        }
-        log.mark_checkpointed(&log.sync().await.unwrap());
+        let log = with_obsolete_records().await;
         let mut failures = 0;
         // Capacity grows in steps: first nothing fits, then the segment, then its indexes too.
         loop {

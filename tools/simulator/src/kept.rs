@@ -233,6 +233,25 @@ pub const ALL: &[RegressionSeed] = &[
         Feature::Watermarks,
         Feature::Complete,
     ]),
+    nodes(9_300_000_105, "a compaction came between a read and the lookup of its aborts").with(&[
+        Feature::Compaction,
+        Feature::ShareGroup,
+        Feature::Scrubber,
+        Feature::LostIndexes,
+        Feature::Transactions,
+        Feature::Balancing,
+        Feature::DriveSnapshot,
+        Feature::FetchSessions,
+        Feature::Recovery,
+        Feature::HungNodes,
+        Feature::WalRollback,
+        Feature::Classes,
+        Feature::PollingClient,
+        Feature::Progress,
+        Feature::Isr,
+        Feature::Watermarks,
+        Feature::Complete,
+    ]),
 ];
 
 impl RegressionSeed {

@@ -17,6 +17,8 @@ pub struct LogSummary {
     pub checkpointed_end: i64,
     /// The offset below which the cleaner has worked.
     pub cleaned_offset: i64,
+    /// See [`Log::rewrites`].
+    pub rewrites: u64,
     /// The bytes of all batches, including those before the start offset.
     pub bytes: u64,
     /// `segment.bytes`.
@@ -41,6 +43,7 @@ impl LogSummary {
             synced_end: log.synced_state().end_offset,
             checkpointed_end: log.checkpointed_end(),
             cleaned_offset: log.cleaned_offset(),
+            rewrites: log.rewrites(),
             bytes: log.bytes(),
             segment_bytes: config.segment_bytes,
             is_compacted: config.compact,

@@ -7,7 +7,8 @@
 //!
 //! Invariant: in a compacted partition, batches and their outcomes come from the same replica. One
 //! that has removed an aborted batch need not list its transaction, and another may still have the
-//! batch. Such a read gets a retriable error until the local segment is repaired.
+//! batch. Such a read gets a retriable error until the local segment is repaired. For the same
+//! reason, a fetch starts again if the segments are rewritten before its lookup ends.
 
 use std::collections::BTreeSet;
 use std::rc::Rc;
@@ -160,10 +161,14 @@ impl AbortLookup {
 /// # Errors
 /// [`ReadError::Storage`] if they may not.
 pub fn check_outcomes_known(partition: &Partition, batches: &Bytes) -> Result<(), ReadError> {
-    match headers(batches).any(|batch| batch.is_transactional()) {
+    match has_transactions(batches) {
         true => check_not_compacted(partition),
         false => Ok(()),
     }
+}
+
+pub(super) fn has_transactions(batches: &Bytes) -> bool {
+    headers(batches).any(|batch| batch.is_transactional())
 }
 
 fn check_not_compacted(partition: &Partition) -> Result<(), ReadError> {

@@ -31,7 +31,7 @@ use crate::handles::raft::{Raft, is_leaderless};
 use crate::hooks::hook::Hook;
 use crate::partitions::partition::Partition;
 use crate::partitions::table::Partitions;
-use crate::read::aborted::{AbortLookup, check_outcomes_known};
+use crate::read::aborted::{AbortLookup, check_outcomes_known, has_transactions};
 use crate::read::budget::ReadBudget;
 use crate::read::cold_reader::ColdReader;
 use crate::read::fallback::OtherSources;
@@ -103,7 +103,33 @@ impl PartitionReader {
                 true => ReadError::NotLeader,
                 false => ReadError::UnknownPartition,
             })?;
-        if rejects_as_offline(&self.images, &partition) {
+        loop {
+            let rewrites = limits.read_committed.then(|| partition.log.rewrites());
+            let mut read = self.read_batches(&partition, part, budget, limits).await?;
+            if limits.read_committed
+                && partition.state.borrow().transactions().may_have_aborts_from(part.offset.0)
+                && read.records.iter().any(has_transactions)
+            {
+                // Boxed to keep the future of every fetch small.
+                Box::pin(self.aborts.for_fetch(&partition, part.offset.0, &mut read)).await?;
+                if rewrites != Some(partition.log.rewrites()) {
+                    continue;
+                }
+            }
+            partition.load.count_out(read.bytes);
+            return Ok(read);
+        }
+    }
+
+    /// Reads without looking up aborted transactions.
+    async fn read_batches(
+        &self,
+        partition: &Rc<Partition>,
+        part: &ReadPart,
+        budget: ReadBudget,
+        limits: &ReadLimits,
+    ) -> Result<Read, ReadError> {
+        if rejects_as_offline(&self.images, partition) {
             return Err(ReadError::Storage);
         }
         let bytes_max = part.bytes_max.unwrap_or(0).min(budget.bytes_left());
@@ -173,12 +199,12 @@ impl PartitionReader {
                 offset_end: limit,
             };
             // Boxed to keep the future of every fetch small.
-            let in_place = Box::pin(self.read_in_place(&partition, request, limits));
+            let in_place = Box::pin(self.read_in_place(partition, request, limits));
             if let Some(found) = deferred(in_place).await {
                 (read.bytes, read.has_more) = (found.range.len(), found.next_offset < limit);
                 read.in_file = Some(Box::new(found));
             } else {
-                let stored = self.read_stored(&partition, request, limits).await?;
+                let stored = self.read_stored(partition, request, limits).await?;
                 read.has_more = stored.has_more();
                 read.records = stored.finish();
                 read.bytes = read.records.iter().map(Bytes::len).sum();
@@ -187,13 +213,6 @@ impl PartitionReader {
                 self.shard.node.memory.note_batch(read.bytes);
             }
         }
-        if limits.read_committed
-            && partition.state.borrow().transactions().may_have_aborts_from(part.offset.0)
-        {
-            // Boxed to keep the future of every fetch small.
-            Box::pin(self.aborts.for_fetch(&partition, part.offset.0, &mut read)).await?;
-        }
-        partition.load.count_out(read.bytes);
         Ok(read)
     }
 

@@ -9,10 +9,10 @@ use local_store::log::{
 };
 use metadata::{ConfigChange, ConfigResource, LeaderEpoch, MetadataRecord, Offset, PartitionId};
 use partition::SourceOffsets;
-use record::{BatchBuilder, BatchHeader, EndTxnMarker, ProducerFields};
+use record::{BatchHeader, EndTxnMarker};
 use runtime::time::Instant;
 
-use crate::fixture::{Bench, MIB, TOPIC, log_of, on_a_shard};
+use crate::fixture::{Bench, MIB, TOPIC, log_of, on_a_shard, transactional_batch};
 use crate::read::fallback::ReadFallback;
 use crate::read::found_offset::LookupError;
 use crate::read::part::{AbortQuery, ReadError, ReadLimits, ReadPart};
@@ -20,7 +20,7 @@ use crate::without_records;
 
 const ID: PartitionId = PartitionId { topic: TOPIC, index: 0 };
 
-/// Has the batch of [`data`], and lists no abort, as a replica may once it has compacted it away.
+/// Has [`transactional_batch`], and lists no abort, like a replica that has compacted it away.
 struct OtherReplica;
 
 impl ReadFallback for OtherReplica {
@@ -30,7 +30,7 @@ impl ReadFallback for OtherReplica {
         _: ReadRequest,
         _: ReadError,
     ) -> LocalBoxFuture<'_, Result<ReadBatches, ReadError>> {
-        Box::pin(async { Ok(ReadBatches { bytes: data(), next_offset: 1 }) })
+        Box::pin(async { Ok(ReadBatches { bytes: transactional_batch(), next_offset: 1 }) })
     }
 
     fn aborted(
@@ -49,14 +49,6 @@ impl ReadFallback for OtherReplica {
     ) -> LocalBoxFuture<'_, Result<Vec<ResumePoint>, ReadError>> {
         Box::pin(async { Err(ReadError::Storage) })
     }
-}
-
-/// A transactional batch at offset 0.
-fn data() -> Bytes {
-    let producer = ProducerFields { producer_id: 7, producer_epoch: 0, base_sequence: 0 };
-    let mut batch = BatchBuilder::new().leader_epoch(0).producer(producer).transactional(true);
-    batch.push(0, Some(b"k"), Some(b"v"), &[]).unwrap();
-    Bytes::copy_from_slice(batch.finish().unwrap())
 }
 
 /// Stores `first` at offset 0, and an abort marker at 5. The offsets between may be lost.
@@ -110,7 +102,7 @@ fn add_other_replica(bench: &Bench) -> Rc<OtherReplica> {
 fn a_blank_batch_is_never_served_and_a_stray_replaces_it_unless_tombstones_are_purged() {
     on_a_shard(|bench| async move {
         let (shard, partition) = (&bench.shard, bench.shard.partitions.get(ID).unwrap());
-        let mut blank = data().to_vec();
+        let mut blank = transactional_batch().to_vec();
         blank[record::layout::BATCH_OVERHEAD..].fill(0);
         shard
             .observers
@@ -127,8 +119,8 @@ fn a_blank_batch_is_never_served_and_a_stray_replaces_it_unless_tombstones_are_p
         let strays = [("t-0", [9; 16], false), ("t-1", TOPIC.0, false), ("t-0", TOPIC.0, true)];
         for (name, topic, is_own) in strays {
             let dir = partition.dir().with_file_name(name);
-            keep_batches(&shard.log_store, &dir, topic, &[data()]).await.unwrap();
-            let expected = is_own.then_some(data().len()).ok_or(ReadError::Corrupt);
+            keep_batches(&shard.log_store, &dir, topic, &[transactional_batch()]).await.unwrap();
+            let expected = is_own.then_some(transactional_batch().len()).ok_or(ReadError::Corrupt);
             assert_eq!(fetch(&bench, "delete", false).await, expected);
         }
         partition.advance_purge(|purge| purge.inherit(SourceOffsets { compacted: 1, purged: 1 }));
@@ -140,8 +132,8 @@ fn a_blank_batch_is_never_served_and_a_stray_replaces_it_unless_tombstones_are_p
 fn a_compacted_replica_takes_no_outcomes_from_another_one() {
     on_a_shard(|bench| async move {
         let _other = add_other_replica(&bench);
-        store(&bench, data(), true).await;
-        assert_eq!(fetch(&bench, "delete", true).await, Ok(data().len()));
+        store(&bench, transactional_batch(), true).await;
+        assert_eq!(fetch(&bench, "delete", true).await, Ok(transactional_batch().len()));
         assert_eq!(fetch(&bench, "compact", true).await, Err(ReadError::Storage));
     });
 }
@@ -157,7 +149,7 @@ fn a_compacted_replica_does_not_apply_its_index_to_the_batches_of_another_one() 
         runtime::fs::write_atomic(&segment, &vec![1; log.bytes() as usize]).await.unwrap();
         log.recheck_files();
         assert_eq!(fetch(&bench, "compact", true).await, Err(ReadError::Storage));
-        assert_eq!(fetch(&bench, "compact", false).await, Ok(data().len()));
+        assert_eq!(fetch(&bench, "compact", false).await, Ok(transactional_batch().len()));
     });
 }
 

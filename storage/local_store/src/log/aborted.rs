@@ -45,6 +45,8 @@ impl Log {
     /// markers. Others that overlap these offsets may be among them; one whose marker is not in the
     /// log yet is not.
     ///
+    /// The result covers batches that were read earlier only if [`Log::rewrites`] is unchanged.
+    ///
     /// # Errors
     /// [`LogError::Corrupt`] if lost batches leave the outcome of such a transaction unknown.
     pub fn aborted_transactions(

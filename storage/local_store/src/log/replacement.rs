@@ -58,10 +58,15 @@ impl Log {
         // This file must exist, or the group would be deleted without a replacement.
         let path = with_suffix(&self.dir.file(base, FileKind::Log), CLEANED_SUFFIX);
         let swap = with_suffix(&self.dir.file(base, FileKind::Log), SWAP_SUFFIX);
-        fs::rename(&path, &swap).await.map_err(LogError::io("rename", &path))?;
-        self.dir.sync_renames().await?;
+        let commit = async {
+            fs::rename(&path, &swap).await.map_err(LogError::io("rename", &path))?;
+            self.dir.sync_renames().await
+        };
+        let committed = commit.await;
         let others: Vec<i64> = group[1..].iter().map(|segment| segment.base_offset).collect();
         let mut replacement = Replacement::begin(self);
+        // A failed commit may have taken effect, so it leaves the swap to the next listing too.
+        committed?;
         self.replace_segments(group, cleaned);
         finish_swap(&self.dir, base, &others).await?;
         replacement.done = true;
@@ -79,6 +84,11 @@ impl Log {
         self.dir.update_dirty(|it| {
             it.forget(|base, kind| bases.contains(&base) && (base, kind) != kept)
         });
+    }
+
+    /// Changes whenever a compaction, a repair or a rebuild may have removed batches.
+    pub fn rewrites(&self) -> u64 {
+        self.inner.borrow().segments.rewrites()
     }
 
     /// Waits until no replacement is in progress, and returns the generation, which is then even.

@@ -78,6 +78,8 @@ pub(super) struct Segments {
     needs_roll: bool,
     /// Changes when a segment is replaced, which invalidates reads in progress.
     generation: u64,
+    /// Counts the generations that ended with a change of batches.
+    rewrites: u64,
     hints: Hints,
 }
 
@@ -94,13 +96,15 @@ impl Segments {
             wanted_start: state.log_start_offset,
             needs_roll: false,
             generation: 0,
+            rewrites: 0,
             hints: Hints::default(),
         }
     }
 
     /// The segments of the same log at an earlier `state`. Reads in flight retry.
     pub fn reopened_at(&self, state: LogState) -> Segments {
-        Segments { generation: (self.generation | 1) + 1, ..Segments::new(state) }
+        let (generation, rewrites) = ((self.generation | 1) + 1, self.rewrites + 1);
+        Segments { generation, rewrites, ..Segments::new(state) }
     }
 
     pub fn state(&self) -> &LogState {
@@ -151,6 +155,10 @@ impl Segments {
 
     pub fn generation(&self) -> u64 {
         self.generation
+    }
+
+    pub fn rewrites(&self) -> u64 {
+        self.rewrites
     }
 
     pub fn is_listed(&self) -> bool {
@@ -365,6 +373,7 @@ impl Segments {
         }
         closed.insert(closed.partition_point(|it| it.base_offset < new.base_offset), new);
         self.state.closed_bytes += new.bytes;
+        self.rewrites += 1;
         self.hints = Hints::default();
     }
 
@@ -377,6 +386,7 @@ impl Segments {
     /// If only some files were swapped, the next listing completes the swap.
     pub fn end_swap(&mut self, is_complete: bool) {
         self.generation += 1;
+        self.rewrites += u64::from(!is_complete);
         self.closed.take_if(|_| !is_complete);
     }
 
