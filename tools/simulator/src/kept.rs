@@ -252,6 +252,25 @@ pub const ALL: &[RegressionSeed] = &[
         Feature::Watermarks,
         Feature::Complete,
     ]),
+    nodes(9_400_000_379, "simulator bug: a padded segment was dated 1970, and expired").with(&[
+        Feature::Retention,
+        Feature::Memory,
+        Feature::ShareGroup,
+        Feature::Registry,
+        Feature::ProcessCrashes,
+        Feature::LostIndexes,
+        Feature::RelayedLeaders,
+        Feature::ShardDirect,
+        Feature::LostReplicas,
+        Feature::HungNodes,
+        Feature::Tombstones,
+        Feature::PlannedWork,
+        Feature::Classes,
+        Feature::Progress,
+        Feature::Isr,
+        Feature::Watermarks,
+        Feature::Complete,
+    ]),
 ];
 
 impl RegressionSeed {

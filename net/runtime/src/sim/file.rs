@@ -104,6 +104,7 @@ impl Handle {
         if makes {
             operate(&disk, DiskOperation::Name, path, 1).await?;
         }
+        let is_new = makes && disk.borrow().find(path).is_err();
         let inode = disk.borrow_mut().open_file(path, options.create, options.create_new)?;
         let drive = disk.borrow_mut().drive_of(path);
         let handle = Handle { path: path.to_owned(), disk, inode, drive };
@@ -112,6 +113,8 @@ impl Handle {
         }
         if options.truncate {
             handle.set_len(0);
+        } else if is_new {
+            handle.touch();
         }
         Ok(handle)
     }
@@ -165,6 +168,11 @@ impl Handle {
     fn set_len(&self, len: usize) {
         let file = (&*self.path, self.data());
         change_bytes(&self.disk, file, len..usize::MAX, |data| data.set_len(len));
+        self.touch();
+    }
+
+    fn touch(&self) {
+        self.data().borrow_mut().modified_ms = super::time::wall_clock_ms();
     }
 
     /// Writes to the page cache.
@@ -180,7 +188,7 @@ impl Handle {
                 pos += buf.len() as u64;
             }
         });
-        self.data().borrow_mut().modified_ms = super::time::wall_clock_ms();
+        self.touch();
         Ok(())
     }
 

@@ -34,7 +34,7 @@ pub(super) struct FileData {
     corruption: Vec<Corruption>,
     /// The path that the file was last renamed to.
     pub name: Option<PathBuf>,
-    /// Wall clock of the last write.
+    /// Wall clock of the creation, or of the last write or change of length, as on Linux.
     pub modified_ms: i64,
     /// The file bypasses the page cache.
     pub is_direct: bool,
