@@ -275,7 +275,9 @@ impl LeadershipTransfers {
     /// the metadata leader is broken.
     ///
     /// Followers request the transfer in rotation, so there is one transferee at a time. A follower
-    /// that is itself cut off from the metadata leader makes no request.
+    /// that is itself cut off from the metadata leader makes no request. Nodes in maintenance ask
+    /// later, and those outside the ISR last. They must ask, because the leader's stale metadata may
+    /// keep them out for good. Raft completes a transfer only to a follower that has the whole log.
     fn replace_fenced_leaders(self: &Rc<Self>, image: &Image, statuses: &[GroupStatus]) {
         let me = image.node;
         let mut rounds = BTreeMap::new();
@@ -285,17 +287,18 @@ impl LeadershipTransfers {
                 continue;
             };
             let leader = node_of(leader).filter(|leader| image.is_fenced(*leader));
-            let view = image.groups.get(&group).filter(|view| view.in_sync().contains(&me));
-            let (Some(leader), Some(view)) = (leader, view) else { continue };
+            let (Some(leader), Some(view)) = (leader, image.groups.get(&group)) else { continue };
             if group == METADATA_GROUP || image.controller.is_none() || !image.is_live(me) {
                 continue;
             }
             let seen = self.rounds_fenced.borrow().get(&group).map_or(1, |seen| seen + 1);
             rounds.insert(group, seen);
             let turn = view.voters[seen as usize % view.voters.len()];
-            // A node in maintenance lets the others have their turns first.
-            let delay = if image.is_in_maintenance(me) { view.voters.len() as u32 } else { 0 };
-            if seen > ROUNDS_FENCED + delay && turn == me {
+            let turns_skipped = match view.in_sync().contains(&me) {
+                true => u32::from(image.is_in_maintenance(me)),
+                false => 2,
+            };
+            if seen > ROUNDS_FENCED + turns_skipped * view.voters.len() as u32 && turn == me {
                 self.spawn(Class::Latency, async move |it: Rc<Self>| {
                     it.request_leadership_transfer(leader, group, me).await
                 });

@@ -238,6 +238,34 @@ fn with_the_latency_tuning_ten_minutes_of_load_and_stalls_cause_no_election() {
 }
 
 #[test]
+fn a_fenced_leader_is_replaced_by_a_follower_that_it_still_takes_for_fenced() {
+    let is_leader_fenced = |seed: &u64| {
+        on_cluster(*seed, "", async |trio| {
+            let _producers = trio.produce_everywhere();
+            trio.settle().await;
+            let image =
+                |at: usize| trio.contexts.borrow()[at].as_ref().unwrap().metrics.image().unwrap();
+            let is_fenced = |node, seen_by| image(seen_by).is_fenced(image(node).node);
+            let leader = trio.next_leader(None).await;
+            let controller = image(leader).controller.unwrap().0 as usize;
+            if leader == controller {
+                return false;
+            }
+            let follower = 3 - leader - controller;
+            trio.nodes[follower].pause();
+            sleep(STEP_TIMEOUT).await;
+            assert!(is_fenced(follower, leader));
+            trio.world.cut(&trio.nodes[leader], &trio.nodes[controller]);
+            trio.nodes[follower].resume();
+            sleep(STEP_TIMEOUT).await;
+            assert!(!is_fenced(trio.next_leader(None).await, follower));
+            is_fenced(leader, follower)
+        })
+    };
+    assert!((1..=8).filter(is_leader_fenced).count() > 0);
+}
+
+#[test]
 fn a_leader_is_elected_on_disks_whose_syncs_outlast_the_default_timeout() {
     on_cluster(1, "", async |trio| {
         let _producers = trio.produce_everywhere();
