@@ -6,25 +6,21 @@
 use std::net::SocketAddr;
 use std::path::Path;
 use std::process::{Command, Stdio};
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use anyhow::{Context, Result, ensure};
-use protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
-use protocol::messages::{BrokerId, ListOffsetsRequest, TopicName};
 use testkit::Process;
 
 use super::Settings;
 use crate::host::{cpu_seconds, resident_bytes};
 use crate::sample::Sample;
 use crate::systems::{Cluster, Durability, Place, System, kafka_tool, millrace_binary};
-use crate::wire::{Admin, text};
+use crate::wire::Admin;
 
 const MEGABYTES: [u32; 2] = [50, 500];
 const RECORD_BYTES: i64 = 1000;
 const PARTITIONS: i32 = 16;
 const TOPIC: &str = "backlog";
-const COPY_LIMIT: Duration = Duration::from_secs(600);
-const POLL: Duration = Duration::from_millis(5);
 const MIRROR_MAKER: &str = "org.apache.kafka.connect.mirror.MirrorMaker";
 /// Tuned for throughput, with larger batches and polls than the defaults. Checkpoints stay enabled:
 /// MirrorMaker always creates their connector, which rejects `emit.checkpoints.enabled=false`. The
@@ -73,7 +69,7 @@ fn run_size(megabytes: u32, place: &Place) -> Result<Sample> {
         &format!("link create bench --source {} --topics {TOPIC}", source.address()),
         &target,
     )?;
-    wait_for(&mut admin, TOPIC, records).with_context(|| target.log_tail())?;
+    admin.wait_for_records(TOPIC, PARTITIONS, records).with_context(|| target.log_tail())?;
     let link_rate = f64::from(megabytes) / began.elapsed().as_secs_f64();
     let mut sample =
         Sample::new(75, &format!("{megabytes} MB"), System::Millrace, Durability::Synced);
@@ -83,9 +79,10 @@ fn run_size(megabytes: u32, place: &Place) -> Result<Sample> {
 
     let mirror_maker = start_mirror_maker(dir.path(), &source, &target)?;
     let (all, copy) = ([brokers, vec![mirror_maker.id()]].concat(), format!("source.{TOPIC}"));
-    let first = wait_for(&mut admin, &copy, 1).context("MirrorMaker copied nothing")?;
+    let first =
+        admin.wait_for_records(&copy, PARTITIONS, 1).context("MirrorMaker copied nothing")?;
     let (began, cpu) = (Instant::now(), cpu_seconds(&all));
-    wait_for(&mut admin, &copy, records)?;
+    admin.wait_for_records(&copy, PARTITIONS, records)?;
     let timed_gigabytes = ((records - first) * RECORD_BYTES) as f64 / 1e9;
     let rate = timed_gigabytes * 1e3 / began.elapsed().as_secs_f64();
     sample.set("MB/s, MirrorMaker", rate);
@@ -113,26 +110,4 @@ fn start_mirror_maker(dir: &Path, source: &Cluster, target: &Cluster) -> Result<
     std::fs::write(&file, addresses + MIRROR_MAKER_SETTINGS)?;
     let mut command = kafka_tool(MIRROR_MAKER, "-Xms1g -Xmx1g -XX:+UseParallelGC")?;
     Process::spawn(command.arg(file).args(["--clusters", "target"]).stdout(Stdio::null()))
-}
-
-/// Waits until a topic has at least `records`, and returns how many it has.
-fn wait_for(admin: &mut Admin, topic: &str, records: i64) -> Result<i64> {
-    let latest =
-        |index| ListOffsetsPartition::default().with_partition_index(index).with_timestamp(-1);
-    let partitions = (0..PARTITIONS).map(latest).collect();
-    let topics = vec![
-        ListOffsetsTopic::default().with_name(TopicName(text(topic))).with_partitions(partitions),
-    ];
-    let request = ListOffsetsRequest::default().with_replica_id(BrokerId(-1)).with_topics(topics);
-    let began = Instant::now();
-    loop {
-        let response = admin.call(5, &request)?;
-        let partitions = response.topics.iter().flat_map(|topic| &topic.partitions);
-        let copied: i64 = partitions.map(|partition| partition.offset.max(0)).sum();
-        if copied >= records {
-            return Ok(copied);
-        }
-        ensure!(began.elapsed() < COPY_LIMIT, "{topic} has {copied} of {records} records");
-        std::thread::sleep(POLL);
-    }
 }

@@ -10,8 +10,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
 use protocol::messages::fetch_request::{FetchPartition, FetchTopic};
-use protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
-use protocol::messages::{FetchRequest, ListOffsetsRequest, TopicName};
+use protocol::messages::{FetchRequest, TopicName};
 use record::BatchBuilder;
 use remote_log::ObjectStore;
 use remote_store::{SideStore, StoreOptions};
@@ -232,22 +231,12 @@ fn fill(admin: &mut Admin, partitions: i32, batches: i32, record_bytes: usize) -
         let errors = admin.produce_to_all(TOPIC, 0..partitions, &batch)?;
         ensure!(errors.is_empty(), "batches were rejected with the errors {errors:?}");
     }
-    let (began, ends) = (Instant::now(), offsets(admin, partitions, -1)?);
-    while offsets(admin, partitions, EARLIEST_LOCAL)? != ends {
+    let (began, ends) = (Instant::now(), admin.offsets(TOPIC, partitions, -1)?);
+    while admin.offsets(TOPIC, partitions, EARLIEST_LOCAL)? != ends {
         ensure!(began.elapsed() < TIMEOUT, "the records are still local");
         std::thread::sleep(Duration::from_millis(50));
     }
     Ok(())
-}
-
-fn offsets(admin: &mut Admin, partitions: i32, timestamp: i64) -> Result<Vec<i64>> {
-    let asked =
-        |it| ListOffsetsPartition::default().with_partition_index(it).with_timestamp(timestamp);
-    let topic = ListOffsetsTopic::default().with_name(TopicName(text(TOPIC)));
-    let topic = topic.with_partitions((0..partitions).map(asked).collect());
-    let request = ListOffsetsRequest::default().with_replica_id((-1).into());
-    let response = admin.call(8, &request.with_topics(vec![topic]))?;
-    Ok(response.topics.iter().flat_map(|it| &it.partitions).map(|it| it.offset).collect())
 }
 
 /// Reads partition 0 with the Java consumer's limits. Returns the bytes read.

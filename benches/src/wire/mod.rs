@@ -12,6 +12,7 @@ mod deletion;
 mod fetch;
 mod header;
 mod moves;
+mod offsets;
 mod produce;
 mod scan;
 mod setup;
