@@ -102,7 +102,7 @@ pub fn write_twice(
             std::thread::sleep(LIST_INTERVAL);
         }
     }
-    admin.produce_until_acknowledged(topic, 0, Duration::from_secs(60))
+    admin.produce_until_acknowledged(topic, 0, Duration::from_secs(60)).map(drop)
 }
 
 fn compact(

@@ -53,7 +53,7 @@ fn run_count(
         warm_up(&mut stage, settings.warm_up)?;
     }
     let start = Instant::now();
-    let topic = stage.topic("partitions", count)?;
+    let (topic, _) = stage.create_and_probe("partitions", count, None)?;
     let created = start.elapsed();
     let mut sample = run_load(&mut stage, &topic, count)?;
     sample.set("create topic", created.as_secs_f64() * 1e3);

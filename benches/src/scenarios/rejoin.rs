@@ -159,7 +159,7 @@ pub fn wait_for_failover(stage: &mut Stage<'_>, topic: &str, victim: SocketAddr)
         std::thread::sleep(POLL);
     }
     (0..ingest::PARTITIONS).try_for_each(|index| {
-        stage.admin.produce_until_acknowledged(topic, index, FAILOVER_TIMEOUT)
+        stage.admin.produce_until_acknowledged(topic, index, FAILOVER_TIMEOUT).map(drop)
     })
 }
 

@@ -19,6 +19,8 @@ use crate::sample::Sample;
 use crate::systems::{Cluster, Departure, Durability, Place, System, tls_address};
 use crate::wire::{Admin, Connection};
 
+const PROBE_LIMIT: Duration = Duration::from_secs(60);
+
 /// Durations, rates and sizes of the scenarios.
 #[derive(Clone, Debug)]
 pub struct Settings {
@@ -116,7 +118,7 @@ impl<'a> Stage<'a> {
         Sample::new(scenario, point, self.system, self.durability)
     }
 
-    /// Creates a topic with this stage's durability and waits until it accepts records.
+    /// Creates a topic with this stage's durability and waits until it accepts and serves records.
     pub fn topic(&mut self, purpose: &str, partitions: i32) -> Result<String> {
         self.topic_with(purpose, partitions, None)
     }
@@ -128,6 +130,23 @@ impl<'a> Stage<'a> {
         partitions: i32,
         config: Option<(&'static str, &'static str)>,
     ) -> Result<String> {
+        let (name, probes) = self.create_and_probe(purpose, partitions, config)?;
+        // With replicas, a `memory` record is acknowledged before it is visible, and could reach a
+        // consumer that starts at the end.
+        for (partition, offset) in probes {
+            self.admin.wait_until_visible(&name, partition, offset, PROBE_LIMIT)?;
+        }
+        Ok(name)
+    }
+
+    /// Creates a topic and waits until it accepts records. Returns its name, and the offsets of the
+    /// probe records by partition.
+    pub fn create_and_probe(
+        &mut self,
+        purpose: &str,
+        partitions: i32,
+        config: Option<(&'static str, &'static str)>,
+    ) -> Result<(String, BTreeMap<i32, i64>)> {
         let mut configs = self.system.topic_configs(self.durability);
         configs.extend(config);
         let name = run_topics::create(purpose, |name| {
@@ -138,10 +157,12 @@ impl<'a> Stage<'a> {
         // would otherwise return to the preferred replica in the middle of the window.
         self.admin.wait_for_preferred(&name, Duration::from_secs(20))?;
         const PROBED_MAX: i32 = 64;
+        let mut probes = BTreeMap::new();
         for partition in (0..partitions).take(PROBED_MAX as usize).chain([partitions - 1]) {
-            self.admin.produce_until_acknowledged(&name, partition, Duration::from_secs(60))?;
+            let offset = self.admin.produce_until_acknowledged(&name, partition, PROBE_LIMIT)?;
+            probes.insert(partition, offset);
         }
-        Ok(name)
+        Ok((name, probes))
     }
 
     /// Partitions of a topic by the address of the node that leads them.

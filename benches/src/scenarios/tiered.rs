@@ -24,7 +24,7 @@ use crate::host::resident_bytes;
 use crate::load::Payload;
 use crate::sample::Sample;
 use crate::systems::{Cluster, Durability, Place, System};
-use crate::wire::{Admin, text};
+use crate::wire::{Admin, LATEST, text};
 
 const TOPIC: &str = "tiered";
 const TIERED: (&str, &str) = ("remote.storage.enable", "true");
@@ -231,7 +231,7 @@ fn fill(admin: &mut Admin, partitions: i32, batches: i32, record_bytes: usize) -
         let errors = admin.produce_to_all(TOPIC, 0..partitions, &batch)?;
         ensure!(errors.is_empty(), "batches were rejected with the errors {errors:?}");
     }
-    let (began, ends) = (Instant::now(), admin.offsets(TOPIC, partitions, -1)?);
+    let (began, ends) = (Instant::now(), admin.offsets(TOPIC, partitions, LATEST)?);
     while admin.offsets(TOPIC, partitions, EARLIEST_LOCAL)? != ends {
         ensure!(began.elapsed() < TIMEOUT, "the records are still local");
         std::thread::sleep(Duration::from_millis(50));

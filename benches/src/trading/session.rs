@@ -14,7 +14,6 @@ use super::results::{LatencyWindow, Point, Results, Throughput};
 use super::{Stack, echo, failover, markdown, throughput};
 use crate::scenarios::{Settings, Stage, warm_up_new_nodes};
 use crate::systems::{Cluster, Durability, KafkaThreads, Place, System};
-use crate::wire::Admin;
 use crate::{device, host, loopback};
 
 const LATENCY: u8 = 80;
@@ -326,12 +325,5 @@ fn fresh_topic(stage: &mut Stage<'_>) -> Result<String> {
     if stage.settings.waits_for_device {
         host::settle(Duration::from_secs_f64(stage.settings.seconds));
     }
-    let topic = stage.topic("trading", 1)?;
-    // The stage has probed the partition as the first one and as the last. With replicas, a `memory`
-    // record is acknowledged before it is visible, and could reach a consumer that starts at the end.
-    const PROBES: i64 = 2;
-    for leader in stage.leaders(&topic)?.into_keys() {
-        Admin::connect(leader)?.wait_for_records(&topic, 1, PROBES)?;
-    }
-    Ok(topic)
+    stage.topic("trading", 1)
 }

@@ -1,5 +1,4 @@
-//! Blocking requests to prepare a run: create a topic, wait for it, get a producer id, produce a
-//! probe record.
+//! Blocking requests to prepare a run: create a topic, wait for it, get a producer id.
 
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
@@ -17,9 +16,6 @@ use protocol::messages::{
     InitProducerIdRequest, MetadataRequest, TopicName,
 };
 use protocol::{ApiRequest, StrBytes};
-use record::BatchBuilder;
-
-use super::{PartitionBatch, encode_produce, parse_produce};
 
 const TOPIC_ALREADY_EXISTS: i16 = 36;
 const INVALID_REPLICATION_FACTOR: i16 = 38;
@@ -35,7 +31,7 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 pub struct Admin {
     stream: TcpStream,
     /// Connections to other nodes, for partitions that the first node does not lead.
-    others: BTreeMap<SocketAddr, TcpStream>,
+    others: BTreeMap<SocketAddr, Admin>,
 }
 
 /// A partition as described by its topic's metadata.
@@ -254,29 +250,31 @@ impl Admin {
         }
     }
 
-    /// Produces one small record until it is acknowledged, by whichever node leads the partition.
-    pub fn produce_until_acknowledged(
+    /// Repeats `attempt` on whichever node leads the partition, until it returns a value instead of
+    /// an error code.
+    pub(super) fn retry_on_leader<T>(
         &mut self,
         topic: &str,
         partition: i32,
         limit: Duration,
-    ) -> Result<()> {
+        mut attempt: impl FnMut(&mut Admin) -> Result<Result<T, i16>>,
+    ) -> Result<T> {
         let start = Instant::now();
         let mut leader = None;
         loop {
-            let stream = match leader {
-                None => &mut self.stream,
+            let node = match leader {
+                None => &mut *self,
                 Some(leader) => match self.others.entry(leader) {
                     Entry::Occupied(known) => known.into_mut(),
-                    Entry::Vacant(new) => new.insert(open(leader)?),
+                    Entry::Vacant(new) => new.insert(Admin::connect(leader)?),
                 },
             };
-            let error = produce_one(stream, topic, partition)?;
-            if error == 0 {
-                return Ok(());
-            }
+            let error = match attempt(node)? {
+                Ok(value) => return Ok(value),
+                Err(error) => error,
+            };
             if start.elapsed() > limit {
-                bail!("{topic}-{partition} still rejects records: error {error}");
+                bail!("{topic}-{partition} still has error {error} after {limit:?}");
             }
             if error == NOT_LEADER_OR_FOLLOWER || error == UNKNOWN_TOPIC_OR_PARTITION {
                 let found = self.leaders(topic)?;
@@ -302,16 +300,4 @@ fn read_frame(stream: &mut TcpStream) -> Result<Bytes> {
     let mut frame = vec![0; u32::from_be_bytes(length) as usize];
     stream.read_exact(&mut frame)?;
     Ok(frame.into())
-}
-
-fn produce_one(stream: &mut TcpStream, topic: &str, partition: i32) -> Result<i16> {
-    let mut builder = BatchBuilder::new();
-    builder.push(crate::clock::wall_ms(), None, Some(&[7; 100]), &[])?;
-    let batch = Bytes::from(builder.finish()?.to_vec());
-    let frame = encode_produce(5, topic, &[PartitionBatch { partition, batch }]);
-    stream.write_all(&frame.concat())?;
-    let response = read_frame(stream)?;
-    let mut error = None;
-    parse_produce(&response, |code| error = Some(code))?;
-    error.context("the produce response has no partition")
 }

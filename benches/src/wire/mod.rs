@@ -26,6 +26,7 @@ pub use connection::{Connection, discard};
 pub use deletion::{DELETE_TOPICS_VERSION, check_deleted, delete_request};
 pub use fetch::{FetchPosition, encode_fetch, parse_fetch};
 pub use header::header;
+pub use offsets::LATEST;
 pub use produce::{PartitionBatch, encode_produce, parse_produce};
 pub use scan::scan;
 pub use transactions::TransactionalProducer;

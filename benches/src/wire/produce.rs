@@ -1,9 +1,12 @@
 //! Produce: one topic, acks=all. Large batches are sent without copying.
 
-use anyhow::Result;
+use std::time::Duration;
+
+use anyhow::{Context, Result};
 use bytes::Bytes;
 use protocol::produce::{ProducePart, encode_produce_request, read_produce_response};
 use protocol::{ApiKey, Uuid};
+use record::BatchBuilder;
 
 const VERSION: i16 = 11;
 /// Smaller requests are copied into one buffer, which costs less than a vectored write.
@@ -44,6 +47,26 @@ impl super::Admin {
         let mut errors = Vec::new();
         parse_produce(&self.receive()?, |code| errors.extend((code != 0).then_some(code)))?;
         Ok(errors)
+    }
+
+    /// Produces one small record until it is acknowledged, and returns its offset.
+    pub fn produce_until_acknowledged(
+        &mut self,
+        topic: &str,
+        partition: i32,
+        limit: Duration,
+    ) -> Result<i64> {
+        self.retry_on_leader(topic, partition, limit, |node| {
+            let mut builder = BatchBuilder::new();
+            builder.push(crate::clock::wall_ms(), None, Some(&[7; 100]), &[])?;
+            let batch = Bytes::from(builder.finish()?.to_vec());
+            node.send(&encode_produce(5, topic, &[PartitionBatch { partition, batch }]).concat())?;
+            let mut result = None;
+            read_produce_response(&node.receive()?, VERSION, |it| result = Some(it))?;
+            let result = result.context("the produce response has no partition")?;
+            Ok(if result.error_code == 0 { Ok(result.base_offset) } else { Err(result.error_code) })
+        })
+        .context("a record was not acknowledged")
     }
 }
 
