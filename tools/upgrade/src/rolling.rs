@@ -1,7 +1,7 @@
 //! Upgrades a cluster of three nodes one at a time while clients write, read and commit.
 //!
 //! From release 0.3 on, a second cluster has two drives per node. It is first upgraded without
-//! finalizing, and rolled back. Its nodes must write extents only after the finalization.
+//! finalizing, and rolled back. Its nodes must write extents only from format version 13 on.
 
 use std::path::Path;
 

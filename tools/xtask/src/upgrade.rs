@@ -6,8 +6,8 @@ use anyhow::{Context, Result};
 use std::fs;
 use std::path::PathBuf;
 
-/// The commits of releases 0.1, 0.2 and 0.3.
-const RELEASES: [&str; 3] = ["c2a64c2", "b4192baa", "9ebdb257"];
+/// The commits of releases 0.1 to 0.4.
+const RELEASES: [&str; 4] = ["c2a64c2", "b4192baa", "9ebdb257", "17d9dad5"];
 /// The gate's test opens every fixture below this folder.
 const FIXTURES: &str = "broker/millrace/tests/fixtures";
 
