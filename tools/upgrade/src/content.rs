@@ -42,6 +42,15 @@ pub fn write(deployment: &mut Deployment, has_checkpoints: bool) -> Result<i16> 
     Ok(version)
 }
 
+/// A log takes extents only after a checkpoint, and a round of writes can end before that.
+pub fn write_until_all_have_extents(deployment: &Deployment) -> Result<()> {
+    retry(|| {
+        write_events(&deployment.requests(), 3)?;
+        ensure!(!deployment.extent_bytes()?.contains(&0), "a node has no extents");
+        Ok(())
+    })
+}
+
 fn first_round(requests: &Requests) -> Result<()> {
     create(requests, EVENTS, 2, &[("max.message.bytes", "500000"), ("segment.bytes", "2097152")])?;
     create(requests, TRIMMED.0, 1, &[])?;

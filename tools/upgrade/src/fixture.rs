@@ -66,10 +66,9 @@ pub fn write(binary: &Path, kind: Kind, folder_of: impl Fn(i16) -> PathBuf) -> R
             lost_range::write(deployment)?;
         }
         let version = content::write(deployment, false)?;
-        ensure!(
-            kind.drives == 1 || !deployment.extent_bytes()?.contains(&0),
-            "a node has no extents"
-        );
+        if kind.drives > 1 {
+            content::write_until_all_have_extents(deployment)?;
+        }
         let requests = deployment.requests();
         fs::write(dir.path().join(SNAPSHOT), snapshot::take(&requests)?)?;
         deployment.cluster.check_alive()?;

@@ -7,7 +7,7 @@ use std::fs;
 use std::path::PathBuf;
 
 /// The commits of releases 0.1 to 0.4.
-const RELEASES: [&str; 4] = ["c2a64c2", "b4192baa", "9ebdb257", "17d9dad5"];
+const RELEASES: [&str; 4] = ["c2a64c2", "b4192baa", "9ebdb257", "d312d99e"];
 /// The gate's test opens every fixture below this folder.
 const FIXTURES: &str = "broker/millrace/tests/fixtures";
 
