@@ -3,13 +3,25 @@
 //! A process for each test also captures the logs of the nodes that the test starts, and confines
 //! a crash to that test.
 
+use super::cpu_time;
 use super::skips::Skips;
 use crate::step;
 use crate::tally::Tally;
 use anyhow::{Context, Result};
 use std::path::PathBuf;
 use std::process::{Command, Stdio};
+use std::time::Duration;
 use std::{fmt, fs};
+
+/// Prefixes of the tests of real nodes that keep a core busy for a long time.
+const CPU_HEAVY: &[&str] = &[
+    "broken_batches::",
+    "config_extremes::",
+    "durability::",
+    "gateway::overload::",
+    "largest_requests::",
+    "small_volume::",
+];
 
 pub struct Binary {
     pub package: String,
@@ -46,11 +58,19 @@ impl Binary {
 }
 
 impl Case<'_> {
-    pub fn run(&self) -> Outcome {
+    /// Whether the test spends most of its time waiting for the timers and disks of real nodes.
+    pub fn mostly_waits(&self) -> bool {
+        self.binary.package == "millrace" && !CPU_HEAVY.iter().any(|it| self.name.starts_with(it))
+    }
+
+    /// Returns the outcome, and the CPU time of the test and its nodes.
+    pub fn run(&self) -> (Outcome, Duration) {
         // libtest would lose what it has captured if the process aborts.
         let outcome =
             outcome_of(self.binary.command().args(["--exact", &self.name, "--nocapture"]));
-        outcome.unwrap_or_else(|error| Outcome::Failed { output: format!("{error:#}") })
+        outcome.unwrap_or_else(|error| {
+            (Outcome::Failed { output: format!("{error:#}") }, Duration::ZERO)
+        })
     }
 }
 
@@ -61,14 +81,15 @@ impl fmt::Display for Case<'_> {
 }
 
 /// A test passes only if libtest says so: a process that exits early with 0 has not run it whole.
-fn outcome_of(command: &mut Command) -> Result<Outcome> {
+fn outcome_of(command: &mut Command) -> Result<(Outcome, Duration)> {
     // Not a pipe, which would stay open for as long as a leaked child lives.
     let (skips, log) = (Skips::new()?, tempfile::NamedTempFile::new()?);
     command.stdout(log.as_file().try_clone()?).stderr(log.as_file().try_clone()?);
-    let status = skips.attach(command).status().context("cannot start the test")?;
+    let child = skips.attach(command).spawn().context("cannot start the test")?;
+    let (status, cpu_time) = cpu_time::wait(child)?;
     let output = String::from_utf8_lossy(&fs::read(log.path())?).into_owned();
     let counts = output.lines().rev().find_map(Tally::of_line).filter(|_| status.success());
-    Ok(match counts {
+    let outcome = match counts {
         Some(Tally { passed: 1, failed: 0, skipped: 0 }) => match skips.list()?.pop() {
             Some(skip) => Outcome::Skipped { reason: skip.reason },
             None => Outcome::Passed,
@@ -77,7 +98,8 @@ fn outcome_of(command: &mut Command) -> Result<Outcome> {
             Outcome::Skipped { reason: "ignored".to_owned() }
         }
         _ => Outcome::Failed { output: format!("{output}the test's process ended with {status}") },
-    })
+    };
+    Ok((outcome, cpu_time))
 }
 
 #[cfg(test)]
@@ -87,7 +109,7 @@ mod tests {
     const PASS: &str = "echo 'test result: ok. 1 passed; 0 failed; 0 ignored'";
 
     fn outcome(script: &str) -> Outcome {
-        outcome_of(step::command("sh").args(["-c", script])).unwrap()
+        outcome_of(step::command("sh").args(["-c", script])).unwrap().0
     }
 
     #[test]
@@ -118,6 +140,6 @@ mod tests {
         let path = std::env::current_exe().unwrap();
         let binary = Binary { package: "xtask".to_owned(), folder: step::root(), path };
         let cases = binary.list(&["skipped_and_ignored_tests".to_owned()]).unwrap();
-        assert_eq!(cases.iter().map(Case::run).collect::<Vec<_>>(), [Outcome::Passed]);
+        assert_eq!(cases.iter().map(|case| case.run().0).collect::<Vec<_>>(), [Outcome::Passed]);
     }
 }

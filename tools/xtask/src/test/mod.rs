@@ -2,6 +2,7 @@
 
 mod build;
 mod case;
+mod cpu_time;
 mod queue;
 mod run;
 mod skips;

@@ -14,6 +14,9 @@ use anyhow::{Context, Result};
 use std::cmp::Reverse;
 use std::num::NonZeroUsize;
 
+/// How many tests that mostly wait share one core.
+const SLOTS_PER_CORE: NonZeroUsize = NonZeroUsize::new(2).unwrap();
+
 #[derive(clap::Args)]
 pub struct Args {
     /// Only these packages (default: all)
@@ -76,7 +79,7 @@ fn run_build(build: &Build, arguments: &[String]) -> Result<Tally> {
             }
         }
     }
-    tally.add(queue::run(&cases, workers()?, Case::run));
+    tally.add(run_cases(&cases)?);
     Ok(tally)
 }
 
@@ -84,9 +87,12 @@ fn is_filter(argument: &str) -> bool {
     !argument.starts_with('-') || matches!(argument.split('=').next(), Some("--skip" | "--exact"))
 }
 
-fn workers() -> Result<NonZeroUsize> {
-    match std::env::var("RUST_TEST_THREADS") {
-        Ok(count) => count.parse().context("RUST_TEST_THREADS is not a positive number"),
-        Err(_) => Ok(std::thread::available_parallelism()?),
+fn run_cases(cases: &[Case<'_>]) -> Result<Tally> {
+    if let Ok(count) = std::env::var("RUST_TEST_THREADS") {
+        let count = count.parse().context("RUST_TEST_THREADS is not a positive number")?;
+        return Ok(queue::run(cases, count, |_| 1, Case::run));
     }
+    let slots = std::thread::available_parallelism()?.saturating_mul(SLOTS_PER_CORE);
+    let slots_of = |case: &Case<'_>| if case.mostly_waits() { 1 } else { SLOTS_PER_CORE.get() };
+    Ok(queue::run(cases, slots, slots_of, Case::run))
 }
