@@ -3,7 +3,7 @@
 //! They are tests, so that the gate compiles the simulator once. Each set is cut into parts, which
 //! the test queue spreads over the cores.
 
-use crate::{kept, seeds};
+use crate::seeds;
 use std::process::ExitCode;
 
 const SINGLE_NODE_SEEDS: usize = 300;
@@ -26,11 +26,6 @@ macro_rules! parts {
             use super::*;
 
             const PART: usize = Part::$name as usize;
-
-            #[test]
-            fn regression_seeds_pass() -> ExitCode {
-                seeds::run_regression_seeds(kept::ALL.iter().skip(PART).step_by(PARTS))
-            }
 
             #[test]
             fn single_node_seeds_pass() -> ExitCode {

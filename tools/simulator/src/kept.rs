@@ -1,4 +1,4 @@
-//! Regression seeds and the bug that each one found. `--kept` and the tests run them.
+//! Regression seeds and the bug that each one found. `--kept` runs them, in the full tier.
 //!
 //! The run that a seed produces changes with the plans, the clients and the node, so a regression
 //! seed may no longer reach the state in which it failed. A bug that must not return has its own

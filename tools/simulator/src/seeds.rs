@@ -1,7 +1,6 @@
 //! The command line: selects the seeds, runs them and prints the results.
 
 use crate::cluster::{Feature, Features};
-use crate::kept::RegressionSeed;
 use crate::shared::Verdict;
 use crate::{cluster, kept, log, mutants, scale};
 use clap::Parser;
@@ -89,7 +88,7 @@ pub fn main(command_line: impl Iterator<Item = OsString>) -> ExitCode {
         return scale::run(args.seed.unwrap_or(args.first), args.size);
     }
     if args.kept {
-        return run_regression_seeds(kept::ALL.iter());
+        return run_regression_seeds();
     }
     if let Some(name) = &args.mutant {
         let Some(mutant) = runtime::Mutant::ALL.iter().find(|mutant| mutant.name() == name) else {
@@ -118,9 +117,9 @@ pub fn main(command_line: impl Iterator<Item = OsString>) -> ExitCode {
     if summary.failed == 0 { ExitCode::SUCCESS } else { ExitCode::FAILURE }
 }
 
-pub fn run_regression_seeds(seeds: impl Iterator<Item = &'static RegressionSeed>) -> ExitCode {
+fn run_regression_seeds() -> ExitCode {
     let mut summary = Summary { cluster: true, ..Summary::default() };
-    for kept in seeds {
+    for kept in kept::ALL {
         let failed = summary.failed;
         summary.features = Some(kept.features());
         summary.add(kept.seed, &kept.run());

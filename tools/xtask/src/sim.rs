@@ -22,7 +22,7 @@ pub struct Args {
     /// Search at least this many fresh seeds
     #[arg(long, conflicts_with = "minutes")]
     fresh: Option<u64>,
-    /// Run the merge gate's seeds: the regression seeds, and the first single-node and cluster ones
+    /// Run the merge gate's seeds: the first single-node and cluster ones
     #[arg(long, conflicts_with_all = ["minutes", "fresh", "mutants"])]
     gate: bool,
     /// Lint the simulator and the crates that it runs, as they are built for the simulated world
