@@ -175,6 +175,12 @@ static WAS_READY: AtomicBool = AtomicBool::new(false);
 /// Prints the ready line with the addresses to connect to.
 fn announce(context: &NodeContext) {
     WAS_READY.store(true, Ordering::Relaxed);
+    if cfg!(debug_assertions) {
+        tracing::warn!(
+            "this debug build is not for measurements or production; for those, run \
+             `cargo install --locked --path broker/millrace`"
+        );
+    }
     let bound = context.bound.get().map(Vec::as_slice).unwrap_or_default();
     let reachable = |address: &SocketAddr| match address.ip().is_unspecified() {
         true => format!("localhost:{}", address.port()),

@@ -89,6 +89,20 @@ fn each_state_change_is_a_json_line_and_secrets_are_hidden() {
 }
 
 #[test]
+fn only_a_debug_build_warns_that_it_is_not_for_measurements() {
+    let it = Observed::start(&["millrace.log.level=info"]);
+    it.node.terminate();
+    it.log.wait_for("node stopped");
+    let log = it.log.so_far();
+    let is_warning = |line: &&str| line.contains(" WARN ") && line.contains("not for measurements");
+    assert_eq!(
+        log.lines().filter(is_warning).count(),
+        usize::from(cfg!(debug_assertions)),
+        "{log}"
+    );
+}
+
+#[test]
 fn start_errors_are_json_even_if_the_configuration_is_invalid() {
     let data = tempfile::tempdir().unwrap();
     for (setting, named) in [
