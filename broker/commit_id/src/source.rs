@@ -14,11 +14,12 @@ pub fn expression() -> String {
     let package = PathBuf::from(env::var_os("CARGO_MANIFEST_DIR").unwrap_or_default());
     let root = package.ancestors().nth(2).unwrap_or(&package);
     let given = env::var(VARIABLE).ok().filter(|commit| !commit.is_empty());
+    let watched = if given.is_some() { Vec::new() } else { watched_files(root) };
     let commit =
         given.or_else(|| git(root, &["rev-parse", "HEAD"])).or_else(|| from_cargo_checkout(root));
     let commit: String = commit.as_deref().unwrap_or("unknown").chars().take(DIGITS).collect();
     let mut inputs = format!("const _: Option<&str> = option_env!({VARIABLE:?});");
-    for path in watched_files(root).iter().filter_map(|path| path.to_str()) {
+    for path in watched.iter().filter_map(|path| path.to_str()) {
         inputs += &format!("const _: &[u8] = include_bytes!({path:?});");
     }
     format!("{{ {inputs} {commit:?} }}")

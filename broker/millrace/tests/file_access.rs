@@ -1,6 +1,7 @@
 //! `check` and `start` agree about a data directory with files that the user may not use.
 
 use std::fs::{self, Permissions};
+use std::os::fd::AsRawFd;
 use std::os::unix::fs::{MetadataExt, PermissionsExt, chown};
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
@@ -23,6 +24,8 @@ const BY_CONFIG: [&str; 2] = ["--config", "server.properties"];
 struct Site {
     dir: TempDir,
     is_root: bool,
+    /// Run through its descriptor, because `nobody` cannot reach a build in root's home directory.
+    binary: fs::File,
 }
 
 impl Site {
@@ -30,6 +33,7 @@ impl Site {
         let site = Site {
             dir: tempfile::tempdir().unwrap(),
             is_root: rustix::process::geteuid().is_root(),
+            binary: fs::File::open(binary()).unwrap(),
         };
         let keys = "node.id=1\nlisteners=PLAINTEXT://127.0.0.1:0\nmillrace.shards=1";
         let file = site.dir.path().join("server.properties");
@@ -50,7 +54,7 @@ impl Site {
     }
 
     fn command(&self, name: &str, args: &[&str]) -> Command {
-        let mut command = Command::new(binary());
+        let mut command = Command::new(format!("/proc/self/fd/{}", self.binary.as_raw_fd()));
         command.arg(name).args(args).current_dir(self.dir.path());
         if self.is_root {
             command.uid(NOBODY).gid(NOBODY);

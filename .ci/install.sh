@@ -1,0 +1,54 @@
+# shellcheck shell=bash
+# Part of .ci/run: installs the programs that the stages need.
+
+# install_tools STAGE...: as root on Debian with apt, otherwise it prints the command.
+install_tools() {
+  local wanted=() need
+  command -v cc >/dev/null || wanted+=(gcc libc6-dev)
+  command -v c++ >/dev/null || wanted+=(g++)
+  command -v cppcheck >/dev/null || wanted+=(cppcheck)
+  command -v make >/dev/null || wanted+=(make)
+  command -v git >/dev/null || wanted+=(git)
+  command -v shellcheck >/dev/null || wanted+=(shellcheck)
+  command -v javac >/dev/null || wanted+=(default-jdk-headless)
+  command -v mvn >/dev/null || wanted+=(maven)
+  python3 -c 'import ensurepip, venv' 2>/dev/null || wanted+=(python3 python3-venv)
+  command -v go >/dev/null || wanted+=(golang-go)
+  command -v unshare >/dev/null || wanted+=(util-linux)
+  command -v chattr >/dev/null || wanted+=(e2fsprogs)
+  command -v zsh >/dev/null || wanted+=(zsh)
+  command -v script >/dev/null || wanted+=(bsdutils)
+  command -v kcat >/dev/null || wanted+=(kcat)
+  command -v promtool >/dev/null || wanted+=(prometheus)
+  command -v npm >/dev/null || wanted+=(nodejs npm)
+  [ -x /usr/sbin/kadmin.local ] || wanted+=(krb5-kdc krb5-admin-server krb5-user libsasl2-modules-gssapi-mit)
+  if [[ " $* " == *" compat"* ]]; then
+    [ -e /usr/include/openssl/ssl.h ] || wanted+=(libssl-dev pkg-config)
+    command -v curl >/dev/null || wanted+=(curl)
+    [ -d /usr/lib/postgresql ] || wanted+=(postgresql)
+  fi
+  if [[ " $* " =~ \ (packages|image|compose|helm|kubernetes|migration|examples|tutorial|clusters|recovery|c-client|c-abi|telemetry)\  ]]; then
+    for need in ip:iproute2 curl:curl openssl:openssl man:man-db systemd-analyze:systemd pkg-config:pkg-config; do
+      command -v "${need%:*}" >/dev/null || wanted+=("${need#*:}")
+    done
+  fi
+  if [[ " $* " =~ \ (image|compose|helm|kubernetes)\  ]]; then
+    for need in umoci:umoci runc:runc podman:podman containerd:containerd dockerd:docker.io; do
+      command -v "${need%:*}" >/dev/null || wanted+=("${need#*:}")
+    done
+    [ -x /usr/lib/cni/bridge ] || wanted+=(containernetworking-plugins)
+  fi
+  if [[ " $* " == *" aarch64 "* ]] && [ "$(uname -m)" != aarch64 ]; then
+    command -v aarch64-linux-gnu-gcc >/dev/null || wanted+=(gcc-aarch64-linux-gnu libc6-dev-arm64-cross)
+  fi
+  if [[ " $* " == *" browser "* ]]; then
+    command -v chromium >/dev/null || wanted+=(chromium fonts-dejavu-core)
+  fi
+  [ ${#wanted[@]} = 0 ] && return
+  if [ "$(id -u)" != 0 ] || ! command -v apt-get >/dev/null; then
+    echo "missing: ${wanted[*]}; install them, for example with: sudo apt-get install ${wanted[*]}"
+    return
+  fi
+  export DEBIAN_FRONTEND=noninteractive
+  apt-get update -q && apt-get install -y -q --no-install-recommends "${wanted[@]}"
+}
