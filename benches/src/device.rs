@@ -1,4 +1,4 @@
-//! Raw device performance, measured before each block while no broker runs. It bounds every synced
+//! Raw device performance, measured before each round while no broker runs. It bounds every synced
 //! durability level on this machine at this time: small writes give the lowest possible latency,
 //! large writes the highest possible throughput.
 
@@ -28,21 +28,6 @@ pub fn synced_writes(dir: &Path, count: u32) -> Result<Histogram<u64>> {
         latencies.record((write.delay + write.duration).as_micros() as u64)?;
     }
     Ok(latencies)
-}
-
-/// One line for the report.
-pub fn describe(latencies: &Histogram<u64>, rates: &[f64]) -> String {
-    let at = |quantile| latencies.value_at_quantile(quantile);
-    format!(
-        "a synced 4 KiB overwrite each millisecond takes p50 {}, p99 {}, p99.9 {} us ({} writes); \
-         synced writes of 8 MiB to a new file reach {:.0} to {:.0} MB/s",
-        at(0.5),
-        at(0.99),
-        at(0.999),
-        latencies.len(),
-        rates.iter().copied().fold(f64::INFINITY, f64::min),
-        rates.iter().copied().fold(0.0, f64::max),
-    )
 }
 
 /// Returns a function that durably overwrites the next block of a temporary file in `dir`.

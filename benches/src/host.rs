@@ -24,10 +24,15 @@ pub struct Snapshot {
     device_write_bytes: u64,
     broker_rss_bytes: u64,
     broker_switches: u64,
+    broker_read_bytes: u64,
+    page_faults: u64,
+    device_flushes: u64,
+    pub system_calls: Option<u64>,
 }
 
 /// Resource usage between two snapshots.
 #[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
 pub struct Usage {
     pub seconds: f64,
     pub broker_cpu_s: f64,
@@ -43,6 +48,12 @@ pub struct Usage {
     pub device_write_bytes: u64,
     pub rss_bytes: u64,
     pub broker_switches: u64,
+    /// Bytes that the broker's process caused to be read from the device.
+    pub broker_read_bytes: u64,
+    pub page_faults: u64,
+    /// Flushes of the device's cache, by any process. A drive without a volatile cache gets none.
+    pub device_flushes: u64,
+    pub system_calls: Option<u64>,
 }
 
 impl Usage {
@@ -61,6 +72,8 @@ impl Snapshot {
     /// Sums the counters of all nodes of the system.
     pub fn take(brokers: &[u32], data: &Path) -> Snapshot {
         let (host_busy_s, host_steal_s) = host_cpu();
+        let fields = device_statistics(data);
+        let device = |at: usize| fields.get(at).copied().unwrap_or(0);
         let sum = |of: &dyn Fn(u32) -> u64| brokers.iter().map(|pid| of(*pid)).sum();
         Snapshot {
             at_ns: now_ns(),
@@ -70,10 +83,19 @@ impl Snapshot {
             host_steal_s,
             pressure_us: cpu_pressure_us(),
             broker_write_bytes: sum(&|pid| field(&proc_text(pid, "io"), "write_bytes:")),
-            device_write_bytes: device_written(data),
+            device_write_bytes: device(6) * SECTOR_BYTES,
+            device_flushes: device(15),
             broker_rss_bytes: sum(&resident_of),
             broker_switches: sum(&thread_switches),
+            broker_read_bytes: sum(&|pid| field(&proc_text(pid, "io"), "read_bytes:")),
+            page_faults: sum(&|pid| stat_sum(pid, [7, 9])),
+            system_calls: None,
         }
+    }
+
+    /// Counts these processes as part of the load.
+    pub fn with_load(self, pids: &[u32]) -> Snapshot {
+        Snapshot { load_cpu_s: self.load_cpu_s + cpu_seconds(pids), ..self }
     }
 
     pub fn until(&self, end: &Snapshot) -> Usage {
@@ -93,6 +115,10 @@ impl Snapshot {
             device_write_bytes: end.device_write_bytes - self.device_write_bytes,
             rss_bytes: end.broker_rss_bytes,
             broker_switches: end.broker_switches.saturating_sub(self.broker_switches),
+            broker_read_bytes: end.broker_read_bytes.saturating_sub(self.broker_read_bytes),
+            page_faults: end.page_faults.saturating_sub(self.page_faults),
+            device_flushes: end.device_flushes - self.device_flushes,
+            system_calls: end.system_calls.zip(self.system_calls).map(|(end, start)| end - start),
         }
     }
 }
@@ -105,6 +131,21 @@ pub fn cpu_seconds(pids: &[u32]) -> f64 {
 /// Resident memory of all nodes together.
 pub fn resident_bytes(pids: &[u32]) -> u64 {
     pids.iter().map(|pid| resident_of(*pid)).sum()
+}
+
+/// The resident memory of the largest node.
+pub fn resident_mib(pids: &[u32]) -> f64 {
+    largest_mib(pids, "VmRSS:")
+}
+
+/// The most that any node has had resident.
+pub fn peak_mib(pids: &[u32]) -> f64 {
+    largest_mib(pids, "VmHWM:")
+}
+
+fn largest_mib(pids: &[u32], name: &str) -> f64 {
+    pids.iter().map(|pid| field(&proc_text(*pid, "status"), name)).max().unwrap_or(0) as f64
+        / 1024.0
 }
 
 fn resident_of(pid: u32) -> u64 {
@@ -128,17 +169,10 @@ pub fn wait_for_idle_device(data: &Path, limit: std::time::Duration) {
     }
 }
 
-/// Waits up to `limit` for dirty pages to reach the device.
-pub fn settle(limit: std::time::Duration) {
-    const CALM_KB: u64 = 64 << 10;
-    let start = std::time::Instant::now();
-    while start.elapsed() < limit {
-        let text = read_to_string("/proc/meminfo").unwrap_or_default();
-        if field(&text, "Dirty:") + field(&text, "Writeback:") < CALM_KB {
-            return;
-        }
-        std::thread::sleep(std::time::Duration::from_millis(100));
-    }
+/// The pages of all files that have not reached their device.
+pub fn dirty_bytes() -> u64 {
+    let text = read_to_string("/proc/meminfo").unwrap_or_default();
+    1024 * (field(&text, "Dirty:") + field(&text, "Writeback:"))
 }
 
 /// Pins the calling thread, and with it the threads and processes that it starts.
@@ -217,14 +251,19 @@ fn field(text: &str, name: &str) -> u64 {
     rest.and_then(|rest| rest.split_whitespace().next()?.parse().ok()).unwrap_or(0)
 }
 
+const SECTOR_BYTES: u64 = 512;
 const TICKS_PER_SECOND: f64 = 100.0;
 
 /// User and system time of a whole process.
 fn process_cpu(pid: u32) -> f64 {
+    stat_sum(pid, [11, 12]) as f64 / TICKS_PER_SECOND
+}
+
+/// The sum of two fields of /proc/PID/stat, counted from the one after the name.
+fn stat_sum(pid: u32, fields: [usize; 2]) -> u64 {
     let text = proc_text(pid, "stat");
     let rest = text.rsplit_once(')').map_or("", |(_, rest)| rest);
-    let number = |n: usize| rest.split_whitespace().nth(n).and_then(|w| w.parse::<f64>().ok());
-    (number(11).unwrap_or(0.0) + number(12).unwrap_or(0.0)) / TICKS_PER_SECOND
+    fields.iter().filter_map(|at| rest.split_whitespace().nth(*at)?.parse::<u64>().ok()).sum()
 }
 
 fn thread_switches(pid: u32) -> u64 {
@@ -252,11 +291,6 @@ fn cpu_pressure_us() -> u64 {
     let text = read_to_string("/proc/pressure/cpu").unwrap_or_default();
     let some = text.lines().find(|line| line.starts_with("some")).unwrap_or_default();
     some.split("total=").nth(1).and_then(|n| n.trim().parse().ok()).unwrap_or(0)
-}
-
-fn device_written(data: &Path) -> u64 {
-    const SECTOR: u64 = 512;
-    device_statistics(data).get(6).copied().unwrap_or(0) * SECTOR
 }
 
 /// Completed writes, discards and flushes, and the number of operations in flight.

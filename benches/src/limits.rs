@@ -4,26 +4,19 @@ use anyhow::Result;
 use hdrhistogram::Histogram;
 use serde::{Deserialize, Serialize};
 
-use crate::statistics::median;
+use crate::results::median;
 use crate::systems::{Durability, Place};
 use crate::{device, loopback};
 
-/// The measurements of the disk and the loopback interface so far.
-pub struct Probes {
-    synced_writes: Histogram<u64>,
-    write_rates: Vec<f64>,
-    round_trips: Histogram<u64>,
-    loopback_rates: Vec<f64>,
-}
-
-/// Percentiles and medians of [`Probes`].
-#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
 pub struct HostSpeed {
     pub synced_write_p50_us: f64,
     pub synced_write_p99_us: f64,
     pub sequential_write_mb_s: f64,
     pub round_trip_us: f64,
     pub loopback_mb_s: f64,
+    #[serde(default)]
+    pub polled_round_trip_us: f64,
 }
 
 /// The best value that the host allows for a metric.
@@ -36,50 +29,54 @@ pub struct Limit {
     pub share_percent: f64,
 }
 
-impl Probes {
-    pub fn new() -> Result<Probes> {
-        let (synced_writes, round_trips) = (Histogram::new(3)?, Histogram::new(3)?);
-        Ok(Probes { synced_writes, write_rates: vec![], round_trips, loopback_rates: vec![] })
-    }
+impl HostSpeed {
+    /// Of [`HostSpeed::values`].
+    pub const NAMES: [&str; 6] = [
+        "synced 4 KiB write, p50, µs",
+        "synced 4 KiB write, p99, µs",
+        "sequential write, MB/s",
+        "loopback round trip, µs",
+        "loopback bandwidth, MB/s",
+        "polled round trip on a Unix socket, µs",
+    ];
 
-    /// Adds `count` synced writes, half as many round trips, and one measurement of each rate.
-    pub fn measure(&mut self, place: &Place, count: u32) -> Result<()> {
-        let cpu = place.first_broker_cpu()?;
-        self.round_trips.add(loopback::round_trips(cpu, count / 2)?)?;
-        self.loopback_rates.push(loopback::bandwidth(cpu)?);
-        self.synced_writes.add(device::synced_writes(&place.dir, count)?)?;
-        self.write_rates.push(device::large_writes(&place.dir)?);
-        Ok(())
-    }
-
-    /// `None` before the first measurement.
-    pub fn speed(&self) -> Option<HostSpeed> {
-        Some(HostSpeed {
-            synced_write_p50_us: self.synced_writes.value_at_quantile(0.5) as f64,
-            synced_write_p99_us: self.synced_writes.value_at_quantile(0.99) as f64,
-            sequential_write_mb_s: median(&self.write_rates)?,
-            round_trip_us: self.round_trips.value_at_quantile(0.5) as f64,
-            loopback_mb_s: median(&self.loopback_rates)?,
+    /// From `count` synced writes, half as many round trips, and one measurement of each rate.
+    pub fn measure(place: &Place, count: u32) -> Result<HostSpeed> {
+        let (cpu, writes) = (place.cpus()?[0], device::synced_writes(&place.dir, count)?);
+        let middle = |of: &Histogram<u64>| of.value_at_quantile(0.5) as f64;
+        Ok(HostSpeed {
+            synced_write_p50_us: middle(&writes),
+            synced_write_p99_us: writes.value_at_quantile(0.99) as f64,
+            round_trip_us: middle(&loopback::round_trips(cpu, count / 2)?),
+            polled_round_trip_us: middle(&loopback::polled_round_trips(cpu, count / 2)?) / 1e3,
+            loopback_mb_s: loopback::bandwidth(cpu)?,
+            sequential_write_mb_s: device::large_writes(&place.dir)?,
         })
     }
 
-    /// Lines for the head of a report.
-    pub fn facts(&self) -> Vec<(String, String)> {
-        let Some(HostSpeed { round_trip_us, loopback_mb_s, .. }) = self.speed() else {
-            return vec![];
-        };
-        let loopback = format!(
-            "a round trip takes p50 {round_trip_us} us; one connection carries \
-             {loopback_mb_s:.0} MB/s"
-        );
-        vec![
-            ("device alone".to_owned(), device::describe(&self.synced_writes, &self.write_rates)),
-            ("loopback alone".to_owned(), loopback),
+    pub fn values(&self) -> [f64; 6] {
+        [
+            self.synced_write_p50_us,
+            self.synced_write_p99_us,
+            self.sequential_write_mb_s,
+            self.round_trip_us,
+            self.loopback_mb_s,
+            self.polled_round_trip_us,
         ]
     }
-}
 
-impl HostSpeed {
+    pub fn median(probes: &[HostSpeed]) -> Option<HostSpeed> {
+        let of = |at: usize| median(&Vec::from_iter(probes.iter().map(|it| it.values()[at])));
+        Some(HostSpeed {
+            synced_write_p50_us: of(0)?,
+            synced_write_p99_us: of(1)?,
+            sequential_write_mb_s: of(2)?,
+            round_trip_us: of(3)?,
+            loopback_mb_s: of(4)?,
+            polled_round_trip_us: of(5)?,
+        })
+    }
+
     /// The limit of `metric`, if the disk or the loopback interface sets one. All `replicas` share
     /// the disk.
     pub fn limit(
@@ -115,12 +112,13 @@ impl HostSpeed {
 }
 
 #[cfg(test)]
-pub const EXAMPLE_HOST: HostSpeed = HostSpeed {
+const EXAMPLE_HOST: HostSpeed = HostSpeed {
     synced_write_p50_us: 130.0,
     synced_write_p99_us: 380.0,
     sequential_write_mb_s: 1_500.0,
     round_trip_us: 20.0,
     loopback_mb_s: 4_000.0,
+    polled_round_trip_us: 10.0,
 };
 
 #[cfg(test)]

@@ -16,7 +16,7 @@ use crate::host::pin_to;
 use crate::load::Payload;
 use crate::wire::discard;
 
-/// About the size of a produce request in scenario 1.
+/// About the size of a produce request with one small record.
 const MESSAGE_BYTES: usize = 400;
 const INTERVAL: Duration = Duration::from_millis(1);
 const CHUNK_BYTES: usize = 1 << 20;
@@ -64,7 +64,7 @@ fn time_echoes(mut near: impl Read + Write, count: u32, unit: Duration) -> Resul
 }
 
 /// MB/s of one connection whose sender copies from memory and whose receiver discards, like the
-/// readers of scenario 23.
+/// readers of a backlog.
 pub fn bandwidth(broker_cpu: usize) -> Result<f64> {
     let chunk = Payload::new(1).bytes(CHUNK_BYTES);
     let send = |mut far: TcpStream| (0..CHUNKS).try_for_each(|_| Ok(far.write_all(&chunk)?));

@@ -1,15 +1,21 @@
 //! The command line of `cargo xtask bench`.
 
-use std::path::PathBuf;
+use std::net::SocketAddr;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use anyhow::{Result, ensure};
 use clap::{ArgGroup, Parser, ValueEnum};
 
+use crate::clients::Stack;
+use crate::driver::Suite;
 use crate::load::Wait;
-use crate::scenarios::Settings;
-use crate::scenarios::busy::Neighbour;
-use crate::systems::{Bootstrap, Departure, Durability, KafkaThreads, System};
-use crate::trading::Stack;
+use crate::scenarios::Neighbour;
+use crate::stage::Settings;
+use crate::systems::{
+    Bootstrap, Departure, Durability, KafkaThreads, MillraceOptions, Place, Remote, System,
+    default_binary,
+};
 
 /// Options whose values a headline run chooses itself.
 const FIXED_IN_HEADLINE: [&str; 7] = [
@@ -41,44 +47,31 @@ impl Side {
     }
 }
 
-#[derive(Clone, Copy, ValueEnum)]
-enum Level {
-    Memory,
-    Synced,
-}
-
-#[derive(Clone, Copy, ValueEnum)]
-enum Leave {
-    /// kill -9
-    Kill,
-    /// SIGTERM: the node may transfer leadership first
-    Stop,
-    /// SIGSTOP: an unresponsive host
-    Pause,
-}
-
-impl Leave {
-    fn departure(self) -> Departure {
-        match self {
-            Leave::Kill => Departure::Kill,
-            Leave::Stop => Departure::Stop,
-            Leave::Pause => Departure::Pause,
-        }
-    }
-}
-
 #[derive(Parser)]
-#[command(name = "cargo xtask bench", about = "Benchmark Millrace against Apache Kafka")]
+#[command(
+    name = "cargo xtask bench",
+    about = "Benchmark Millrace against Apache Kafka, or against an earlier build"
+)]
 #[command(group(ArgGroup::new("mode")
     .args(["headline", "backends", "busy", "trading", "redraw", "hot_path", "agreement", "polls"])))]
 pub struct Args {
-    /// Measure the published figures within 19 minutes, and draw their plots
+    /// List the scenarios instead of running any
+    #[arg(long, exclusive = true)]
+    pub list: bool,
+    /// Compare the headline rows with those of another build, and fail if this one is worse
+    #[arg(long, value_name = "BINARY|RELEASE")]
+    #[arg(conflicts_with_all = ["mode", "only", "against_itself", "bootstrap", "kafka_threads", "glommio_bin"])]
+    pub against: Option<PathBuf>,
+    /// A setting of Millrace; unlike those of MILLRACE_SET, the build of --against does not get it
+    #[arg(long, value_name = "KEY=VALUE", value_parser = setting, conflicts_with = "bootstrap")]
+    set: Vec<String>,
+    /// Measure the published figures, and draw their plots
     #[arg(long, conflicts_with_all = FIXED_IN_HEADLINE)]
     pub headline: bool,
     /// Compare Millrace's io_uring, epoll and glommio back ends instead
     #[arg(long, conflicts_with_all = FIXED_IN_HEADLINE, conflicts_with_all = ["only", "bootstrap"])]
     pub backends: bool,
-    /// Measure small records beside each kind of neighbour, as scenario 25 does; see --nodes
+    /// Measure small records beside each kind of neighbour; see --nodes
     #[arg(long, conflicts_with_all = ["scenario", "bootstrap", "rate", "total_rate", "partitions"])]
     #[arg(conflicts_with = "load_wait")]
     pub busy: bool,
@@ -88,7 +81,7 @@ pub struct Args {
     /// With --busy and several nodes, do not give the small records millrace.class=latency
     #[arg(long, requires = "busy")]
     standard_class: bool,
-    /// Measure millrace-client beside librdkafka and Aeron instead (scenarios 80 to 83)
+    /// Measure millrace-client beside librdkafka and Aeron instead
     #[arg(long, conflicts_with_all = FIXED_IN_TRADING)]
     pub trading: bool,
     /// Measure the CPU time of each poll of millrace-client instead
@@ -99,10 +92,10 @@ pub struct Args {
     /// The stacks of --trading; all by default
     #[arg(long, value_delimiter = ',', requires = "trading")]
     stack: Vec<Stack>,
-    /// Seconds of load in scenario 83 (default: 600)
+    /// Seconds of load in the scenario `elections` (default: 600)
     #[arg(long, value_parser = seconds, requires = "trading")]
     pub steady_seconds: Option<f64>,
-    /// Write the tables and plots of an earlier headline.json, backends.json or trading.json instead
+    /// Write the tables and plots of an earlier run from its JSON instead
     #[arg(long, value_name = "JSON")]
     pub redraw: Option<PathBuf>,
     /// Measure running brokers instead of starting any; give one node of each system
@@ -115,41 +108,40 @@ pub struct Args {
     /// Run Millrace without real-time scheduling and without the CPU latency bound
     #[arg(long)]
     pub unprivileged: bool,
-    /// Scenarios to run, by number; all by default
+    /// Scenarios to run, by name or number; see --list
     #[arg(long, value_delimiter = ',')]
-    pub scenario: Vec<u8>,
-    /// Run one short pair: a quick check, not a measurement
+    pub scenario: Vec<String>,
+    /// Run one short round: a quick check, not a measurement
     #[arg(long)]
     pub quick: bool,
-    /// Pairs of blocks, one block per side in each; rounds of --headline and --trading
+    /// Rounds, in each of which every side has one turn on new nodes
     #[arg(long)]
     pub blocks: Option<usize>,
-    /// Rates of scenarios 1, 3 and 80; all by default
+    /// Records per second of the latency scenarios; megabytes of `link` and `import`
     #[arg(long, value_delimiter = ',')]
     rate: Vec<u32>,
-    /// Records per second in scenarios 9, 24 and 83, at least 500; for hosts that the defaults saturate
+    /// Records per second in `many-producers`, `deletion` and `elections`, at least 500
     #[arg(long, value_parser = clap::value_parser!(u32).range(500..))]
     total_rate: Option<u32>,
-    /// Partition counts for scenarios 10, 14, 18, 32 and 60 to 62, topic counts for 30, 31 and 35; all by
-    /// default
+    /// The sizes of a scenario that scales: its partitions, topics, keys or clients
     #[arg(long, value_delimiter = ',')]
     partitions: Vec<i32>,
-    /// How leaders fail in scenario 14
+    /// How leaders fail in the scenario `failover`
     #[arg(long, value_delimiter = ',', default_value = "kill,stop,pause")]
-    departure: Vec<Leave>,
+    departure: Vec<Departure>,
     /// Seconds per measured point
     #[arg(long, value_parser = seconds)]
     pub seconds: Option<f64>,
     /// Seconds of load on a fresh JVM before its first point
     #[arg(long, value_parser = seconds)]
     warm_up: Option<f64>,
-    /// Megabytes of the backlog in scenarios 23 and 25, at least 64; scenario 24 deletes twice as many
+    /// Megabytes of a backlog, at least 64; `deletion` deletes twice as many
     #[arg(long, value_parser = clap::value_parser!(u64).range(64..=1_000_000))]
     backlog_mb: Option<u64>,
-    /// Do not wait for an idle device before a block, or for dirty pages after a point
+    /// Do not wait for the host to settle before nodes start, or before a latency is measured
     #[arg(long)]
     no_idle_wait: bool,
-    /// Do not measure the disk and the loopback interface before a block
+    /// Do not measure the disk and the loopback interface before a round
     #[arg(long)]
     pub no_probes: bool,
     /// Only this system
@@ -158,12 +150,12 @@ pub struct Args {
     /// Compare this system with itself, to find the noise below which no difference may be claimed
     #[arg(long)]
     pub against_itself: Option<Side>,
-    /// The sizes of Kafka's thread pools
-    #[arg(long, default_value = "best")]
-    pub kafka_threads: KafkaThreads,
-    /// Durabilities to run
-    #[arg(long, value_delimiter = ',', default_value = "synced,memory")]
-    durability: Vec<Level>,
+    /// The sizes of Kafka's thread pools (default: fitted)
+    #[arg(long)]
+    kafka_threads: Option<KafkaThreads>,
+    /// Durabilities to run (default: both; with --against, synced)
+    #[arg(long, value_delimiter = ',')]
+    durability: Vec<Durability>,
     /// Count system calls and CPU per request instead
     #[arg(long)]
     pub hot_path: bool,
@@ -187,7 +179,7 @@ pub struct Args {
     /// latency); for hosts that suspend a machine whose CPUs are all busy
     #[arg(long, default_value_t = 0)]
     pub load_nap: u64,
-    /// How a paced load waits; by default it sleeps in --headline and --backends, and else spins
+    /// How a paced load waits; by default it sleeps in the headline rows and --busy, and else spins
     #[arg(long)]
     load_wait: Option<Wait>,
     #[arg(long, default_value_t = 19092, value_parser = clap::value_parser!(u16).range(1..=65_000))]
@@ -199,10 +191,23 @@ fn seconds(text: &str) -> Result<f64, String> {
     parsed.ok_or_else(|| "expected 0 to 1000000 seconds".to_owned())
 }
 
+fn setting(text: &str) -> Result<String, &'static str> {
+    text.contains('=').then(|| text.to_owned()).ok_or("expected KEY=VALUE")
+}
+
 impl Args {
-    /// Whether this is a run of `--headline` or `--backends`.
-    pub fn is_headline(&self) -> bool {
-        self.headline || self.backends
+    pub fn suite(&self) -> Suite {
+        let flags = [
+            (self.against.is_some(), Suite::Against),
+            (self.headline, Suite::Headline),
+            (self.backends, Suite::Backends),
+            (self.busy, Suite::Busy),
+            (self.trading, Suite::Trading),
+            (self.hot_path, Suite::Single("hot-path")),
+            (self.agreement, Suite::Single("agreement")),
+            (self.polls, Suite::Single("polls")),
+        ];
+        flags.into_iter().find(|(is_set, _)| *is_set).map_or(Suite::General, |(_, suite)| suite)
     }
 
     pub fn stacks(&self) -> Vec<Stack> {
@@ -212,47 +217,64 @@ impl Args {
             .collect()
     }
 
-    pub fn durabilities(&self) -> Vec<Durability> {
-        let level = |level: &Level| match level {
-            Level::Memory => Durability::Memory,
-            Level::Synced => Durability::Synced,
-        };
-        self.durability.iter().map(level).collect()
+    pub fn place(&self, system: System, remote: Option<Remote>, dir: &Path) -> Place {
+        Place {
+            system,
+            remote,
+            dir: dir.to_owned(),
+            address: SocketAddr::from(([127, 0, 0, 1], self.port)),
+            broker_cpus: self.broker_cpus.clone(),
+            nodes: self.nodes,
+            kafka_threads: self.kafka_threads.unwrap_or(KafkaThreads::Fitted),
+            millrace: MillraceOptions {
+                binary: default_binary(),
+                settings: self.set.clone(),
+                uses_epoll: false,
+                is_unprivileged: self.unprivileged,
+            },
+        }
     }
 
-    pub fn settings(&self) -> Settings {
-        let quick = self.quick;
-        let (lead_in, warm_up, backlog_mb) = match (self.is_headline() || self.trading, quick) {
-            (false, false) => (3.0, 60.0, 1_000),
-            (false, true) => (1.0, 10.0, 256),
-            (true, false) => (1.0, 60.0, 640),
-            (true, true) => (0.3, 1.0, 64),
+    pub fn settings(&self) -> Result<Settings> {
+        let (suite, quick, stacks) = (self.suite(), self.quick, self.stacks());
+        ensure!(!self.rate.contains(&0), "a rate must be positive");
+        ensure!(self.seconds != Some(0.0), "--seconds must be positive");
+        let can_run = stacks.iter().all(|stack| self.nodes == 1 || stack.replicates());
+        ensure!(can_run, "several nodes need the stacks that use TCP");
+        let (seconds, lead_in, warm_up, backlog_mb) =
+            match (suite.is_headline() || self.trading, quick) {
+                (false, false) => (suite.durations().1, 3.0, 60.0, 1_000),
+                (false, true) => (5.0, 1.0, 10.0, 256),
+                (true, false) => (suite.durations().1, 0.5, 60.0, 640),
+                (true, true) => (1.0, 0.3, 1.0, 64),
+            };
+        let durabilities = match &self.durability[..] {
+            [] if matches!(suite, Suite::Against | Suite::Backends) => &[Durability::Synced][..],
+            [] => &[Durability::Synced, Durability::Memory],
+            given => given,
         };
-        let seconds = match (self.trading, quick) {
-            (false, false) => 15.0,
-            (false, true) | (true, false) => 5.0,
-            (true, true) => 0.5,
-        };
-        Settings {
+        let wait = if suite.is_headline() || self.busy { Wait::Sleep } else { Wait::Spin };
+        Ok(Settings {
             seconds: self.seconds.unwrap_or(seconds),
             lead_in,
             warm_up: self.warm_up.unwrap_or(warm_up),
             nap: Duration::from_micros(self.load_nap),
-            wait: self.load_wait.unwrap_or(if self.is_headline() || self.busy {
-                Wait::Sleep
-            } else {
-                Wait::Spin
-            }),
+            wait: self.load_wait.unwrap_or(wait),
+            durabilities: durabilities.to_vec(),
+            steady_seconds: self.steady_seconds.unwrap_or(if quick { 2.0 } else { 600.0 }),
+            load_cpu: self.load_cpu,
+            stacks,
             rates: self.rate.clone(),
             neighbours: self.neighbour.clone(),
             keeps_standard_class: self.standard_class,
             total_rate: self.total_rate,
             partitions: self.partitions.clone(),
-            departures: self.departure.iter().map(|leave| leave.departure()).collect(),
+            departures: self.departure.clone(),
             backlog_bytes: self.backlog_mb.unwrap_or(backlog_mb) * 1_000_000,
-            ingest_bytes_max: u64::MAX,
+            counts_system_calls: suite == Suite::Against,
+            is_headline: suite.is_headline(),
             waits_for_device: !self.no_idle_wait,
             quick,
-        }
+        })
     }
 }

@@ -1,4 +1,4 @@
-// The load of scenario 80 on Aeron IPC; benches/src/trading/program.rs describes its output.
+// The load of `client-latency` on Aeron IPC; benches/src/clients/program.rs describes its output.
 //
 //     AeronLoad DRIVER_DIRECTORY recorded|live WARM_UP_SECONDS PER_SECOND BYTES SKIPPED MEASURED
 //

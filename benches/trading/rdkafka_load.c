@@ -1,4 +1,4 @@
-// The load of scenario 80 on librdkafka; benches/src/trading/program.rs describes its output.
+// The load of `client-latency` on librdkafka; benches/src/clients/program.rs describes its output.
 //
 //     rdkafka_load BOOTSTRAP TOPIC polling|blocking PER_SECOND BYTES SKIPPED MEASURED
 //

@@ -1,4 +1,4 @@
-//! Reads the same range of some partitions once or repeatedly, with one fetch in flight.
+//! Reads some partitions once or repeatedly, with one fetch in flight.
 //!
 //! It checks the offsets in the batch headers and lets the kernel discard the records, so that the
 //! load is not the limit.
@@ -17,9 +17,7 @@ pub struct BacklogReader {
     connection: Connection,
     topic: String,
     positions: Vec<FetchPosition>,
-    /// A partition restarts from offset 0 after this percentage of its records.
-    read_percent: i64,
-    /// The partitions that have not been read to that point yet.
+    /// The partitions that have not been read to their end yet.
     unread: Vec<i32>,
     repeats: bool,
     waiting: bool,
@@ -28,20 +26,13 @@ pub struct BacklogReader {
 impl BacklogReader {
     /// Reads until the window has closed and every partition has been read once. Unless it
     /// `repeats`, it reads no batch twice.
-    pub fn new(
-        mut connection: Connection,
-        topic: &str,
-        partitions: &[i32],
-        read_percent: i64,
-        repeats: bool,
-    ) -> Self {
+    pub fn new(mut connection: Connection, topic: &str, partitions: &[i32], repeats: bool) -> Self {
         connection.discard_records();
         let start = |partition: &i32| FetchPosition { partition: *partition, offset: 0 };
         BacklogReader {
             connection,
             topic: topic.to_owned(),
             positions: partitions.iter().map(start).collect(),
-            read_percent,
             unread: partitions.to_vec(),
             repeats,
             waiting: false,
@@ -65,7 +56,7 @@ impl BacklogReader {
             recorder.consumed(now, header.records_count as u64, header.size as u64);
             position.offset = header.next_offset();
         }
-        if position.offset * 100 >= part.high_watermark * self.read_percent {
+        if position.offset >= part.high_watermark {
             position.offset = 0;
             self.unread.retain(|partition| *partition != index);
             self.positions.retain(|it| self.repeats || it.partition != index);

@@ -45,8 +45,8 @@ impl BatchTemplate {
         self.bytes.len()
     }
 
-    /// A copy with this sequence and, if given, `stamp` in the first record's value.
-    pub fn stamped(&self, producer: ProducerIdentity, sequence: i32, stamp: Option<u64>) -> Bytes {
+    /// A copy with this sequence number.
+    pub fn stamped(&self, producer: ProducerIdentity, sequence: i32) -> Bytes {
         let mut batch = self.bytes.clone();
         let now = crate::clock::wall_ms();
         put(&mut batch, layout::BASE_TIMESTAMP, &now.to_be_bytes());
@@ -54,10 +54,6 @@ impl BatchTemplate {
         put(&mut batch, layout::PRODUCER_ID, &producer.id.to_be_bytes());
         put(&mut batch, layout::PRODUCER_EPOCH, &producer.epoch.to_be_bytes());
         put(&mut batch, layout::BASE_SEQUENCE, &sequence.to_be_bytes());
-        if let Some(stamp) = stamp {
-            let at = first_value_at(&batch);
-            put(&mut batch, at, &stamp.to_be_bytes());
-        }
         let crc = crc32c(&batch[layout::ATTRIBUTES..]);
         put(&mut batch, layout::CRC, &crc.to_be_bytes());
         batch.into()
@@ -68,37 +64,18 @@ fn put(batch: &mut [u8], at: usize, bytes: &[u8]) {
     batch[at..at + bytes.len()].copy_from_slice(bytes);
 }
 
-/// Position of the first record's value: after the length, attributes, two zero deltas, the null
-/// key (one byte) and the value's length.
-fn first_value_at(batch: &[u8]) -> usize {
-    let skip_varint = |mut at: usize| {
-        while batch[at] & 0x80 != 0 {
-            at += 1;
-        }
-        at + 1
-    };
-    let mut at = skip_varint(layout::RECORDS) + 1;
-    for _ in 0..4 {
-        at = skip_varint(at);
-    }
-    at
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
 
     #[test]
-    fn a_stamped_batch_is_valid_and_carries_the_stamp_in_its_first_value() {
+    fn a_stamped_batch_is_valid_and_carries_its_producer() {
         let template = BatchTemplate::fill(&mut Payload::new(1), 300, 4096).unwrap();
         assert!(template.size() <= 4096 && template.records > 10);
         let producer = ProducerIdentity { id: 77, epoch: 3 };
-        let batch = template.stamped(producer, 55, Some(0x0102_0304_0506_0708));
+        let batch = template.stamped(producer, 55);
         let header = record::validate(&batch).unwrap();
         assert_eq!((header.producer_id, header.producer_epoch), (77, 3));
         assert_eq!(header.base_sequence, 55);
-        let view = record::BatchView::parse(&batch).unwrap();
-        let first = view.records().unwrap().next().unwrap().unwrap();
-        assert_eq!(first.value.unwrap()[..8], 0x0102_0304_0506_0708u64.to_be_bytes());
     }
 }

@@ -15,7 +15,6 @@ pub struct Consumer {
     positions: Vec<FetchPosition>,
     every_record: bool,
     waiting: bool,
-    end_ns: u64,
 }
 
 impl Consumer {
@@ -25,7 +24,6 @@ impl Consumer {
         topic: &str,
         partitions: Vec<i32>,
         every_record: bool,
-        end_ns: u64,
     ) -> Consumer {
         let at = |partition| FetchPosition { partition, offset: 0 };
         Consumer {
@@ -34,7 +32,6 @@ impl Consumer {
             positions: partitions.into_iter().map(at).collect(),
             every_record,
             waiting: false,
-            end_ns,
         }
     }
 }
@@ -44,8 +41,8 @@ impl Agent for Consumer {
         &mut self.connection
     }
 
-    fn tick(&mut self, now: u64, _: &mut Recorder) -> Result<()> {
-        if self.waiting || now > self.end_ns {
+    fn tick(&mut self, _: u64, _: &mut Recorder) -> Result<()> {
+        if self.waiting {
             return Ok(());
         }
         self.waiting = true;

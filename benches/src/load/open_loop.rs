@@ -1,7 +1,7 @@
 //! A producer at a fixed rate: every record has an intended time, whatever the broker does.
 //!
 //! Like the Java producer with `linger.ms=0`, it sends a record immediately while fewer than
-//! `in_flight_max` requests are in flight. Otherwise records accumulate per partition, up to
+//! five requests are in flight. Otherwise records accumulate per partition, up to
 //! `batch_bytes`, and go out with the next request.
 
 use std::collections::{BTreeMap, VecDeque};
@@ -15,6 +15,8 @@ use super::{Agent, Payload, ProducerIdentity, Recorder};
 use crate::clock::wall_ms;
 use crate::wire::{Connection, PartitionBatch, encode_produce, parse_produce};
 
+const IN_FLIGHT_MAX: usize = 5;
+
 #[derive(Clone)]
 pub struct OpenLoop {
     pub topic: String,
@@ -22,12 +24,10 @@ pub struct OpenLoop {
     pub partitions: Vec<i32>,
     pub record_bytes: usize,
     pub per_second: f64,
-    pub in_flight_max: usize,
     pub batch_bytes: usize,
     /// Records that become due together for one partition; 1 means one record per tick.
     pub burst: usize,
     pub begin_ns: u64,
-    pub end_ns: u64,
 }
 
 pub struct OpenLoopProducer {
@@ -64,8 +64,7 @@ impl OpenLoopProducer {
 
     fn fall_due(&mut self, now: u64, recorder: &mut Recorder) {
         let step = 1e9 * self.plan.burst as f64 / self.plan.per_second;
-        let until = now.min(self.plan.end_ns) as f64;
-        while self.next_ns <= until && self.next_ns < self.plan.end_ns as f64 {
+        while self.next_ns <= now as f64 && self.next_ns < recorder.window.end_ns as f64 {
             let intended = self.next_ns as u64;
             for _ in 0..self.plan.burst {
                 self.due.push_back((intended, self.next_partition));
@@ -133,7 +132,7 @@ impl Agent for OpenLoopProducer {
 
     fn tick(&mut self, now: u64, recorder: &mut Recorder) -> Result<()> {
         self.fall_due(now, recorder);
-        while !self.due.is_empty() && self.in_flight.len() < self.plan.in_flight_max {
+        while !self.due.is_empty() && self.in_flight.len() < IN_FLIGHT_MAX {
             self.send_due()?;
         }
         Ok(())
@@ -164,11 +163,8 @@ impl Agent for OpenLoopProducer {
     }
 
     fn next_due_ns(&self) -> u64 {
-        let is_blocked = self.in_flight.len() >= self.plan.in_flight_max;
-        match is_blocked || self.next_ns >= self.plan.end_ns as f64 {
-            true => u64::MAX,
-            false => self.next_ns.ceil() as u64,
-        }
+        let is_blocked = self.in_flight.len() >= IN_FLIGHT_MAX;
+        if is_blocked { u64::MAX } else { self.next_ns.ceil() as u64 }
     }
 
     fn is_done(&self) -> bool {

@@ -6,6 +6,8 @@ use std::ops::Range;
 
 use hdrhistogram::Histogram;
 
+use crate::clock::now_ns;
+
 #[derive(Clone, Copy, Debug)]
 pub struct Window {
     pub start_ns: u64,
@@ -13,6 +15,12 @@ pub struct Window {
 }
 
 impl Window {
+    /// Opens `lead_in` seconds from now.
+    pub fn after(lead_in: f64, seconds: f64) -> Window {
+        let start_ns = now_ns() + (lead_in * 1e9) as u64;
+        Window { start_ns, end_ns: start_ns + (seconds * 1e9) as u64 }
+    }
+
     pub fn contains(&self, at_ns: u64) -> bool {
         (self.start_ns..self.end_ns).contains(&at_ns)
     }

@@ -16,7 +16,13 @@ pub struct Saturate {
     /// Batches per request, each for a different partition.
     pub batches_per_request: usize,
     pub in_flight_max: usize,
-    pub end_ns: u64,
+}
+
+impl Saturate {
+    /// One batch per request, and as many requests in flight as Kafka's producer has.
+    pub fn new(topic: &str, partitions: Vec<i32>) -> Saturate {
+        Saturate { topic: topic.to_owned(), partitions, batches_per_request: 1, in_flight_max: 5 }
+    }
 }
 
 struct Sent {
@@ -51,7 +57,7 @@ impl SaturatingProducer {
         let mut batches = Vec::with_capacity(self.plan.batches_per_request);
         for _ in 0..self.plan.batches_per_request {
             let sequence = &mut self.sequences[self.next];
-            let batch = self.template.stamped(self.identity, *sequence, None);
+            let batch = self.template.stamped(self.identity, *sequence);
             *sequence = record::increment_sequence(*sequence, self.template.records as i32);
             batches.push(PartitionBatch { partition: self.plan.partitions[self.next], batch });
             self.next = (self.next + 1) % self.plan.partitions.len();
@@ -74,7 +80,7 @@ impl Agent for SaturatingProducer {
     }
 
     fn tick(&mut self, now: u64, recorder: &mut Recorder) -> Result<()> {
-        let is_running = now < self.plan.end_ns && !recorder.is_full();
+        let is_running = now < recorder.window.end_ns && !recorder.is_full();
         while is_running && self.in_flight.len() < self.plan.in_flight_max {
             self.send(now)?;
         }

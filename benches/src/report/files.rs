@@ -1,59 +1,39 @@
-//! The three files of a report.
+//! Writes the files of a report, and writes them again from its JSON.
 
 use std::path::Path;
 
-use anyhow::Result;
-use serde::Serialize;
+use anyhow::{Context, Result};
 
-use super::html;
-use super::table::text;
-use crate::comparison::Row;
-use crate::interleave::Measured;
-use crate::limits::{HostSpeed, Limit};
-use crate::sample::Sample;
-use crate::systems::Durability;
+use super::page::{html, markdown};
+use super::{latency_plot, layouts, throughput_plot};
+use crate::results::Results;
 
-/// The conditions under which the figures were measured.
-#[derive(Clone, Debug, Serialize)]
-pub struct Conditions {
-    pub facts: Vec<(String, String)>,
-    pub systems: Vec<String>,
-    pub seconds: f64,
-    pub warm_up: f64,
-    pub pairs: usize,
-    pub broker_cpus: String,
-    pub load_cpus: String,
-    /// `None` for remote brokers and with `--no-probes`.
-    pub host: Option<HostSpeed>,
-    pub replicas: u16,
+pub fn write_report(results: &Results, dir: &Path) -> Result<()> {
+    let (name, page) = (results.name.as_str(), markdown(results));
+    let plots = [latency_plot::draw(results), throughput_plot::draw(results)];
+    let drawn: String = plots.iter().flatten().cloned().collect();
+    let mut files = vec![
+        (format!("{name}.json"), layouts::export(results)?.to_string()),
+        (format!("{name}.{}", if name == "report" { "txt" } else { "md" }), page),
+        (format!("{name}.html"), html(results, &drawn)),
+    ];
+    let images: &[&str] = match name {
+        "headline" => &["latency.svg", "throughput.svg"],
+        "trading" => &["trading.svg"],
+        _ => &[],
+    };
+    files.extend(images.iter().zip(plots).filter_map(|(name, it)| Some((name.to_string(), it?))));
+    std::fs::create_dir_all(dir).with_context(|| format!("cannot create {}", dir.display()))?;
+    files.into_iter().try_for_each(|(name, text)| {
+        let path = dir.join(name);
+        std::fs::write(&path, text).with_context(|| format!("cannot write {}", path.display()))
+    })
 }
 
-impl Conditions {
-    pub fn limit(&self, metric: &str, measured: f64, durability: Durability) -> Option<Limit> {
-        self.host?.limit(metric, measured, durability, self.replicas)
-    }
-}
-
-#[derive(Serialize)]
-struct Json<'a> {
-    conditions: &'a Conditions,
-    rows: &'a [Row],
-    samples: Vec<JsonSample<'a>>,
-}
-
-#[derive(Serialize)]
-struct JsonSample<'a> {
-    side: usize,
-    #[serde(flatten)]
-    sample: &'a Sample,
-}
-
-pub fn write(dir: &Path, conditions: &Conditions, rows: &[Row], all: &[Measured]) -> Result<()> {
-    std::fs::create_dir_all(dir)?;
-    let samples = all.iter().map(|m| JsonSample { side: m.side, sample: &m.sample }).collect();
-    let json = serde_json::to_vec(&Json { conditions, rows, samples })?;
-    std::fs::write(dir.join("report.json"), json)?;
-    std::fs::write(dir.join("report.txt"), text(conditions, rows, all))?;
-    std::fs::write(dir.join("report.html"), html::page(conditions, rows, all)?)?;
-    Ok(())
+/// Writes the report of an earlier run to `dir`.
+pub fn redraw(json: &Path, dir: &Path) -> Result<()> {
+    let read = || layouts::import(serde_json::from_slice(&std::fs::read(json)?)?);
+    let results = read().with_context(|| format!("cannot read the results {}", json.display()))?;
+    println!("{}", markdown(&results));
+    write_report(&results, dir)
 }

@@ -1,10 +1,12 @@
-//! The output of a run: `report.json` (everything, including raw histograms), `report.txt` (the
-//! table) and `report.html` (the table and plots, self-contained).
+//! The report of a run, as tables, plots and JSON.
 
 mod files;
-mod html;
-mod plots;
-mod table;
+mod latency_plot;
+mod layouts;
+mod page;
+mod svg;
+mod tables;
+mod throughput_plot;
 
-pub use files::{Conditions, write};
-pub use table::{number, text};
+pub use files::{redraw, write_report};
+pub use page::markdown;

@@ -10,7 +10,10 @@ use std::process::Command;
 use anyhow::{Context, Result, bail};
 use testkit::Member;
 
-use super::KafkaThreads;
+use super::kafka_threads::KafkaThreads;
+use super::place::Place;
+use super::programs::{cache_dir, pinned};
+use super::system::DELETE_DELAY;
 
 const VERSION: &str = "4.3.1";
 const CLUSTER_ID: &str = "MkU3OEVBNTcwNTJENDM2Qg";
@@ -32,7 +35,7 @@ fn libs() -> PathBuf {
     if let Some(libs) = std::env::var_os("KAFKA_LIBS") {
         return PathBuf::from(libs);
     }
-    super::cache_dir().join(format!("kafka-{VERSION}"))
+    cache_dir().join(format!("kafka-{VERSION}"))
 }
 
 pub fn fetch() -> Result<PathBuf> {
@@ -86,14 +89,12 @@ pub fn java(main: &str, options: &str) -> Result<Command> {
     Ok(command)
 }
 
-pub fn format(member: &Member, members: &[Member], threads: KafkaThreads) -> Result<()> {
-    if member.data().join("meta.properties").exists() {
-        return Ok(());
-    }
+/// Prepares a node, and returns the command that starts it.
+pub fn format(member: &Member, members: &[Member], place: &Place) -> Result<Command> {
     std::fs::create_dir_all(member.data())?;
     let properties = member.kafka_properties(&testkit::voters(members));
     let internal = testkit::internal_topics(members.len(), 1);
-    let settings = [super::DELETE_DELAY, FIRST_TASK_DELAY, &threads.properties()].concat();
+    let settings = [DELETE_DELAY, FIRST_TASK_DELAY, &place.kafka_threads.properties()].concat();
     member.configure(&(properties + &internal + &settings))?;
     let output =
         java("kafka.tools.StorageTool", "-Xmx256m -XX:+UseSerialGC -XX:TieredStopAtLevel=1")?
@@ -104,12 +105,8 @@ pub fn format(member: &Member, members: &[Member], threads: KafkaThreads) -> Res
     if !output.status.success() {
         bail!("Kafka's format failed: {}", String::from_utf8_lossy(&output.stderr));
     }
-    Ok(())
-}
-
-pub fn command(member: &Member, cpus: &str, nodes: usize) -> Result<Command> {
-    let java = java("kafka.Kafka", &jvm_options(nodes))?;
-    let mut command = super::pinned(cpus, false);
+    let java = java("kafka.Kafka", &jvm_options(members.len()))?;
+    let mut command = pinned(&place.broker_cpus, false);
     command.arg(java.get_program()).args(java.get_args());
     command.arg(member.config_file());
     Ok(command)

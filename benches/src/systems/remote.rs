@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
 
-use super::System;
+use super::system::System;
 use crate::wire::{Admin, resolve};
 
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(10);

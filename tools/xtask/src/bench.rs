@@ -1,10 +1,11 @@
 //! `cargo xtask bench`: builds the broker and the load generator, and runs the scenarios.
 //!
 //! Both use the profile `dist`, from which figures are published, unless `--profile NAME` selects
-//! another one. Other arguments go to `benches`, except `--c-client`.
+//! another one. Other arguments go to `benches`, except `--c-client`. If `--against` names a release
+//! or a commit, that is built with the same profile.
 
 use crate::dist::{LIBRARY_PROFILE, Library};
-use crate::{broker, step};
+use crate::{broker, releases, step};
 use anyhow::{Context, Result, ensure};
 
 const GLOMMIO_VARIABLE: &str = "MILLRACE_GLOMMIO_BIN";
@@ -12,9 +13,13 @@ const GLOMMIO_VARIABLE: &str = "MILLRACE_GLOMMIO_BIN";
 pub fn run(args: &[String]) -> Result<bool> {
     let (profiles, args) = step::take_option(args, "--profile")?;
     let profile = profiles.last().map_or(broker::DIST, String::as_str);
+    let (baselines, args) = step::take_option(&args, "--against")?;
     let has = |option: &str| args.iter().any(|arg| arg.split('=').next() == Some(option));
     if has("--c-client") {
-        ensure!(args.len() == 1, "--c-client takes no other option than --profile");
+        ensure!(
+            args.len() + baselines.len() == 1,
+            "--c-client takes no other option than --profile"
+        );
         return compare_c_client(profile);
     }
     let mut benches = step::cargo();
@@ -26,7 +31,15 @@ pub fn run(args: &[String]) -> Result<bool> {
         std::fs::copy(&built, &glommio).context("cannot copy the glommio build")?;
         benches.env(GLOMMIO_VARIABLE, glommio);
     }
-    if !["--bootstrap", "--redraw", "--help"].into_iter().any(has) {
+    for name in &baselines {
+        let binary = match std::path::Path::new(name).is_file() || has("--help") {
+            true => std::path::absolute(name)?,
+            false => releases::build(name, profile)
+                .with_context(|| format!("--against {name} names no file"))?,
+        };
+        benches.arg("--against").arg(binary);
+    }
+    if !["--bootstrap", "--redraw", "--list", "--help"].into_iter().any(has) {
         // The glommio build is not trained, so neither is the one that it is compared with.
         let binary = match has("--backends") && std::env::var_os(broker::BINARY_VARIABLE).is_none()
         {

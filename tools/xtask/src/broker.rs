@@ -3,7 +3,7 @@
 use crate::{pgo, step};
 use anyhow::{Context, Result};
 use std::os::unix::process::CommandExt;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 
 /// Names a prebuilt binary to a task, and the binary under test to the task's tool.
@@ -38,7 +38,7 @@ pub fn given_or_built(profile: &str) -> Result<PathBuf> {
 /// A `dist` build with profile-guided optimization, or without it where the host cannot train.
 fn build_trained() -> Result<PathBuf> {
     match pgo::Tools::find() {
-        Ok(tools) => tools.build(),
+        Ok(tools) => tools.build(&step::target_dir(), &|| cargo_build(DIST)),
         Err(lack) => {
             eprintln!("xtask: building without profile-guided optimization: {lack:#}");
             build(DIST, &[])
@@ -49,8 +49,11 @@ fn build_trained() -> Result<PathBuf> {
 /// A debug build is that of the tests. An optimized one has only the features of an install.
 pub fn build(profile: &str, options: &[&str]) -> Result<PathBuf> {
     step::must(cargo_build(profile).args(options))?;
-    let folder = if profile == "dev" { "debug" } else { profile };
-    Ok(step::target_dir().join(folder).join("millrace"))
+    Ok(binary_in(&step::target_dir(), profile))
+}
+
+pub fn binary_in(target: &Path, profile: &str) -> PathBuf {
+    target.join(if profile == "dev" { "debug" } else { profile }).join("millrace")
 }
 
 pub fn cargo_build(profile: &str) -> Command {

@@ -20,6 +20,7 @@ mod generate;
 mod host;
 mod pgo;
 mod proto_doc;
+mod releases;
 mod sim;
 mod step;
 mod tally;

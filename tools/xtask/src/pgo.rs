@@ -5,14 +5,16 @@ use crate::{broker, host, step};
 use anyhow::{Context, Result, ensure};
 use std::fs;
 use std::path::{Path, PathBuf};
+use std::process::Command;
 
 /// The arguments of each training run of `benches`. Code that none of them reaches is optimized for
 /// size, so they cover the paths of large batches too.
 const LOADS: [&str; 4] = [
-    "--trading --scenario 80 --stack shared-memory,unix,tcp --rate 1000,5000",
-    "--trading --scenario 80 --stack tcp --rate 1000,5000 --nodes 3",
-    "--only millrace --scenario 4,5,6,13,17,23,40,66 --durability synced --backlog-mb 64",
-    "--only millrace --scenario 4,6 --durability synced --nodes 3",
+    "--trading --scenario client-latency --stack shared-memory,unix,tcp --rate 1000,5000",
+    "--trading --scenario client-latency --stack tcp --rate 1000,5000 --nodes 3",
+    "--only millrace --durability synced --backlog-mb 64 \
+     --scenario ingest,small-records,unbatched,fan-out,transactions,backlog,tls,compaction",
+    "--only millrace --scenario ingest,unbatched  --durability synced --nodes 3",
 ];
 const COMMON_ARGUMENTS: &str =
     "--quick --seconds 1.5 --warm-up 1 --unprivileged --no-probes --no-idle-wait --port 21092";
@@ -66,10 +68,11 @@ impl Tools {
     }
 
     /// Returns the optimized binary. The training is repeated only if the broker has changed.
-    pub fn build(&self) -> Result<PathBuf> {
-        let work = step::target_dir().join("pgo");
+    pub fn build(&self, target: &Path, cargo_build: &dyn Fn() -> Command) -> Result<PathBuf> {
+        let work = target.join("pgo");
         let profile = work.join("millrace.profdata");
-        let counting = self.compile(&work, &["-Cprofile-generate", MAPPED_COUNTERS])?;
+        let counting =
+            self.compile(cargo_build(), &work, &["-Cprofile-generate", MAPPED_COUNTERS])?;
         let modified = |path: &Path| fs::metadata(path).and_then(|it| it.modified()).ok();
         if modified(&profile) < modified(&counting) {
             self.train(&counting, &work, &profile).context(
@@ -77,9 +80,10 @@ impl Tools {
                  MILLRACE_BIN selects that binary",
             )?;
         }
-        let optimized = self.compile(&work, &[&format!("-Cprofile-use={}", profile.display())])?;
+        let optimized =
+            self.compile(cargo_build(), &work, &[&format!("-Cprofile-use={}", profile.display())])?;
         // A rename, because the usual path may be a hard link into Cargo's cache.
-        let (copy, folder) = (work.join("millrace"), step::target_dir().join(broker::DIST));
+        let (copy, folder) = (work.join("millrace"), target.join(broker::DIST));
         fs::copy(optimized, &copy)?;
         fs::create_dir_all(&folder)?;
         fs::rename(copy, folder.join("millrace"))?;
@@ -87,11 +91,10 @@ impl Tools {
     }
 
     /// With an explicit target, the flags do not apply to build scripts and macros.
-    fn compile(&self, work: &Path, flags: &[&str]) -> Result<PathBuf> {
+    fn compile(&self, mut build: Command, work: &Path, flags: &[&str]) -> Result<PathBuf> {
         let given = std::env::var("RUSTFLAGS").unwrap_or_default();
         let flags =
             [&Vec::from_iter(given.split_whitespace()), flags, &[NO_VALUE_PROFILES]].concat();
-        let mut build = broker::cargo_build(broker::DIST);
         build.args(["--target", &self.triple, "--target-dir"]).arg(work);
         step::must(build.env("CARGO_ENCODED_RUSTFLAGS", flags.join("\x1f")))?;
         Ok(work.join(&self.triple).join(broker::DIST).join("millrace"))

@@ -1,16 +1,16 @@
-//! Scenario 55: whether memory returns after bursts of small batches to many topics in turn.
+//! Whether memory returns after bursts of small batches to many topics in turn.
 
 use std::time::Duration;
 
-use anyhow::{Context, Result};
+use anyhow::Result;
 
-use super::nodes::{peak_mib, resident_mib, sizes, start};
 use crate::clock::now_ns;
+use crate::host;
 use crate::host::cpu_seconds;
-use crate::load::{BatchTemplate, Engine, Payload, Recorder, Saturate, SaturatingProducer, Window};
-use crate::sample::Sample;
-use crate::scenarios::{Settings, Stage};
-use crate::systems::{Durability, Place, System};
+use crate::load::{BatchTemplate, Engine, Payload, Recorder, Saturate, Window};
+use crate::results::Sample;
+use crate::stage::{Settings, Stage};
+use crate::systems::{Cluster, Durability, Place};
 
 const BURST_NS: u64 = 400_000_000;
 const CONNECTIONS: usize = 4;
@@ -18,38 +18,29 @@ const CONNECTIONS: usize = 4;
 const IDLE_TIME: Duration = Duration::from_secs(8);
 
 pub fn run(place: &Place, settings: &Settings) -> Result<Vec<Sample>> {
-    sizes(settings, 4).into_iter().map(|topics| measure(place, settings, topics)).collect()
+    settings.sizes(&[4], &[4, 40]).iter().map(|&topics| measure(place, settings, topics)).collect()
 }
 
 fn measure(place: &Place, settings: &Settings, topics: i32) -> Result<Sample> {
-    let (mut cluster, _dir) = start(place, "")?;
-    let mut stage = Stage::new(&cluster, System::Millrace, Durability::Memory, settings, place)?;
-    let mut sample = stage.sample(55, &format!("{topics} topics"));
-    sample.set("resident, empty node", resident_mib(&cluster));
+    let cluster = Cluster::plain(place)?;
+    let mut stage = Stage::new(&cluster, Durability::Memory, settings)?;
+    let mut sample = stage.sample(&format!("{topics} topics"));
+    sample.set("resident, empty node", host::resident_mib(&cluster.pids()));
     let template = BatchTemplate::fill(&mut Payload::new(55), 10, 0)?;
     for _ in 0..topics {
         let topic = stage.topic("burst", 1)?;
-        let leader = stage.leaders(&topic)?.into_keys().next().context("no leader")?;
+        let leader = stage.leader(&topic)?;
         let window = Window { start_ns: now_ns(), end_ns: now_ns() + BURST_NS };
         let mut engine = Engine::new()?;
         for _ in 0..CONNECTIONS {
-            let plan = Saturate {
-                topic: topic.clone(),
-                partitions: vec![0],
-                batches_per_request: 1,
-                in_flight_max: 64,
-                end_ns: window.end_ns,
-            };
-            let (connection, identity) = (stage.connect(leader)?, stage.identity()?);
-            let producer = SaturatingProducer::new(plan, connection, identity, template.clone());
-            engine.add(Box::new(producer))?;
+            let plan = Saturate { in_flight_max: 64, ..Saturate::new(&topic, vec![0]) };
+            stage.add_saturating(&mut engine, leader, plan, &template)?;
         }
         engine.run(&mut Recorder::new(window), settings.nap, || (), || ())?;
     }
     std::thread::sleep(IDLE_TIME);
-    sample.set("resident, peak", peak_mib(&cluster));
-    sample.set("resident", resident_mib(&cluster));
+    sample.set("resident, peak", host::peak_mib(&cluster.pids()));
+    sample.set("resident", host::resident_mib(&cluster.pids()));
     sample.set("broker CPU time", cpu_seconds(&cluster.pids()));
-    cluster.kill()?;
     Ok(sample)
 }

@@ -1,26 +1,31 @@
-//! Scenario 57: partitions are created in steps until a count or the node's limit is reached.
+//! Partitions are created in steps until a count or the node's limit is reached.
 
 use anyhow::{Context, Result, bail};
 use protocol::ErrorCode;
 use protocol::messages::create_topics_request::CreatableTopic;
 use protocol::messages::{CreateTopicsRequest, TopicName};
 
-use super::nodes::{MIB, resident_mib, sizes, start};
+use crate::host;
 use crate::host::cpu_seconds;
-use crate::sample::Sample;
-use crate::scenarios::Settings;
-use crate::systems::{Durability, Place, System};
+use crate::results::Sample;
+use crate::stage::Settings;
+use crate::systems::{Cluster, Durability, Place, System};
 use crate::wire::{Admin, text};
 
 const STEP: i32 = 10_000;
 
 pub fn run(place: &Place, settings: &Settings) -> Result<Vec<Sample>> {
-    sizes(settings, 100_000).into_iter().map(|wanted| measure(place, wanted)).collect()
+    settings
+        .sizes(&[100_000], &[100_000, 1_000_000])
+        .iter()
+        .map(|&wanted| measure(place, wanted))
+        .collect()
 }
 
 fn measure(place: &Place, wanted: i32) -> Result<Sample> {
-    let (mut cluster, _dir) = start(place, "")?;
-    let (mut admin, empty_mib) = (Admin::connect(cluster.address())?, resident_mib(&cluster));
+    let cluster = Cluster::plain(place)?;
+    let (mut admin, empty_mib) =
+        (Admin::connect(cluster.address())?, host::resident_mib(&cluster.pids()));
     let mut created = 0;
     while created < wanted {
         let step = STEP.min(wanted - created);
@@ -38,12 +43,14 @@ fn measure(place: &Place, wanted: i32) -> Result<Sample> {
         }
     }
     let point = format!("{wanted} partitions wanted");
-    let mut sample = Sample::new(57, &point, System::Millrace, Durability::Synced);
-    let resident = resident_mib(&cluster);
+    let mut sample = Sample::new(&point, System::Millrace, Durability::Synced);
+    let resident = host::resident_mib(&cluster.pids());
     sample.set("partitions created", f64::from(created));
     sample.set("resident", resident);
-    sample.set("resident per partition", (resident - empty_mib) * MIB / f64::from(created));
+    sample.set(
+        "resident per partition",
+        (resident - empty_mib) * f64::from(1 << 20) / f64::from(created),
+    );
     sample.set("broker CPU time", cpu_seconds(&cluster.pids()));
-    cluster.kill()?;
     Ok(sample)
 }

@@ -1,4 +1,4 @@
-//! Scenario 56: resident memory with a budget of 256 MiB, under saturating producers and as many
+//! Resident memory with a budget of 256 MiB, under saturating producers and as many
 //! consumers that ask for 50 MiB at a time and read about 1 MB/s.
 
 use std::io::{Read, Write};
@@ -6,15 +6,15 @@ use std::net::{SocketAddr, TcpStream};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, Result};
+use anyhow::Result;
 use protocol::messages::ApiVersionsRequest;
 
-use super::nodes::{peak_mib, sizes, start};
 use crate::clock::now_ns;
-use crate::load::{BatchTemplate, Engine, Payload, Recorder, Saturate, SaturatingProducer, Window};
-use crate::sample::Sample;
-use crate::scenarios::{Settings, Stage};
-use crate::systems::{Durability, Place, System};
+use crate::host;
+use crate::load::{BatchTemplate, Engine, Payload, Recorder, Saturate, Window};
+use crate::results::Sample;
+use crate::stage::{Settings, Stage};
+use crate::systems::{Cluster, Durability, Place};
 use crate::wire::{Admin, FetchPosition, encode_fetch};
 
 const BUDGET: &str = "millrace.memory.bytes=268435456";
@@ -26,12 +26,16 @@ const READ_BYTES: usize = 64 << 10;
 const PAUSE: Duration = Duration::from_millis(60);
 
 pub fn run(place: &Place, settings: &Settings) -> Result<Vec<Sample>> {
-    sizes(settings, 10).into_iter().map(|clients| measure(place, settings, clients)).collect()
+    settings
+        .sizes(&[10], &[10, 100])
+        .iter()
+        .map(|&clients| measure(place, settings, clients))
+        .collect()
 }
 
 fn measure(place: &Place, settings: &Settings, clients: i32) -> Result<Sample> {
-    let (mut cluster, _dir) = start(place, BUDGET)?;
-    let mut stage = Stage::new(&cluster, System::Millrace, Durability::Synced, settings, place)?;
+    let cluster = Cluster::configured(place, |it| it.add_defaults(BUDGET))?;
+    let mut stage = Stage::new(&cluster, Durability::Synced, settings)?;
     let topic = stage.topic("slow", PARTITIONS)?;
     let leaders: Vec<_> = stage.leaders(&topic)?.into_iter().collect();
     let assigned = || leaders.iter().cycle().take(clients as usize);
@@ -42,15 +46,7 @@ fn measure(place: &Place, settings: &Settings, clients: i32) -> Result<Sample> {
         let mut partitions = partitions.clone();
         let first = client % partitions.len();
         partitions.rotate_left(first);
-        let (topic, end_ns) = (topic.clone(), window.end_ns);
-        let plan = Saturate { topic, partitions, batches_per_request: 1, in_flight_max: 5, end_ns };
-        let (connection, identity) = (stage.connect(*leader)?, stage.identity()?);
-        engine.add(Box::new(SaturatingProducer::new(
-            plan,
-            connection,
-            identity,
-            template.clone(),
-        )))?;
+        stage.add_saturating(&mut engine, *leader, Saturate::new(&topic, partitions), &template)?;
     }
     let (mut recorder, read_bytes) = (Recorder::new(window), AtomicU64::new(0));
     let (usage, slowest) = std::thread::scope(|scope| {
@@ -70,12 +66,12 @@ fn measure(place: &Place, settings: &Settings, clients: i32) -> Result<Sample> {
         let probe = scope.spawn(move || slowest_small_request(address, window));
         (stage.run(&mut engine, &mut recorder), probe.join().expect("the probe does not panic"))
     });
-    let mut sample = stage.sample(56, &format!("{clients} producers and consumers"));
-    sample.take_load(&recorder, usage.with_context(|| cluster.log_tail())?);
+    let mut sample = stage.sample(&format!("{clients} producers and consumers"));
+    sample.take_load(&recorder, usage?);
+    sample.withhold_latencies();
     sample.set("MB/s out", read_bytes.into_inner() as f64 / 1e6 / window.seconds());
     sample.set("small request, longest", slowest?.as_secs_f64() * 1e3);
-    sample.set("resident, peak", peak_mib(&cluster));
-    cluster.kill()?;
+    sample.set("resident, peak", host::peak_mib(&cluster.pids()));
     Ok(sample)
 }
 
