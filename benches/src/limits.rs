@@ -30,7 +30,7 @@ pub struct Limit {
 }
 
 impl HostSpeed {
-    /// Of [`HostSpeed::values`].
+    /// The names of [`HostSpeed::values`].
     pub const NAMES: [&str; 6] = [
         "synced 4 KiB write, p50, µs",
         "synced 4 KiB write, p99, µs",

@@ -60,7 +60,8 @@ pub struct Args {
     pub list: bool,
     /// Compare the headline rows with those of another build, and fail if this one is worse
     #[arg(long, value_name = "BINARY|RELEASE")]
-    #[arg(conflicts_with_all = ["mode", "only", "against_itself", "bootstrap", "kafka_threads", "glommio_bin"])]
+    #[arg(conflicts_with_all = ["mode", "only", "against_itself", "bootstrap"])]
+    #[arg(conflicts_with_all = ["kafka_threads", "glommio_bin"])]
     pub against: Option<PathBuf>,
     /// A setting of Millrace; unlike those of MILLRACE_SET, the build of --against does not get it
     #[arg(long, value_name = "KEY=VALUE", value_parser = setting, conflicts_with = "bootstrap")]

@@ -1,4 +1,5 @@
-//! The load that every stack runs: records at a fixed rate, timed from their due time to a consumer.
+//! The load that every stack runs: records at a fixed rate, timed from their due time to a
+//! consumer.
 
 use std::path::Path;
 

@@ -32,7 +32,7 @@ pub struct Plan {
 pub struct Contender {
     /// A ratio is side 1 over side 0.
     pub side: usize,
-    /// Of the side.
+    /// The name of the side.
     pub name: &'static str,
     /// Kafka's thread pools, or one of [`VARIANTS`]; otherwise empty.
     pub variant: &'static str,
@@ -46,7 +46,8 @@ impl Plan {
     /// Nodes keep their data below `dir`.
     pub fn new(args: &Args, dir: &Path) -> Result<Plan> {
         let suite = args.suite();
-        let scenarios = suite.select(&args.scenario)?;
+        let is_single = matches!(suite, Suite::Single(_));
+        let scenarios = suite.select(if is_single { &[] } else { &args.scenario })?;
         let mut contenders = Vec::new();
         for (side, (name, place)) in sides(args, dir)?.into_iter().enumerate() {
             let plain =
@@ -55,7 +56,7 @@ impl Plan {
         }
         let rounds = args.blocks.unwrap_or(if args.quick { 1 } else { suite.durations().0 });
         ensure!(rounds > 0, "--blocks must be positive");
-        let is_single = matches!(suite, Suite::Single(_));
+
         Ok(Plan {
             suite,
             scenarios,
@@ -104,6 +105,7 @@ impl Plan {
             setup,
             backends_only: self.suite == Suite::Backends,
             is_quick: settings.quick,
+            is_unfinished: true,
             default_backend: "auto".to_owned(),
             sections: self.scenarios.iter().map(section).collect(),
             ..Results::default()

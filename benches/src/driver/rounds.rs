@@ -39,16 +39,17 @@ pub fn run_plan(plan: &Plan) -> Result<()> {
         scenarios.retain(|it| round == 0 || !it.has_one_round || plan.suite == Suite::Against);
         driver.run_round(&scenarios)?;
     }
-    while plan.suite == Suite::Against && driver.results.failures().is_empty() {
+    while !driver.has_failed_comparison() {
         let mut suspected = regression::scenarios_to_repeat(&driver.results);
         suspected.truncate(REPEATED_MAX);
         if suspected.is_empty() {
             break;
         }
-        eprintln!("repeating what has been worse in every round: {}", suspected.join(", "));
+        eprintln!("repeating the suspected scenarios: {}", suspected.join(", "));
         driver.run_round(&plan.suite.select(&suspected)?)?;
     }
-    let results = driver.results;
+    let results = Results { is_unfinished: false, ..driver.results };
+    write_report(&results, &plan.out)?;
     if !matches!(plan.suite, Suite::Single(_)) {
         let page = plan.out.join(format!("{}.html", results.name));
         println!("{}\nreport: {}", markdown(&results), page.display());
@@ -81,6 +82,11 @@ impl Driver<'_> {
         write_report(&self.results, &self.plan.out)
     }
 
+    /// The outcome of a comparison of builds is then decided.
+    fn has_failed_comparison(&self) -> bool {
+        self.results.compares_builds() && !self.results.failures().is_empty()
+    }
+
     fn run_round(&mut self, scenarios: &[&'static Scenario]) -> Result<()> {
         let (plan, place) = (self.plan, &self.order[0].place);
         if plan.probes_host && !scenarios.is_empty() {
@@ -91,6 +97,10 @@ impl Driver<'_> {
         for contender in &self.order {
             let mut turn = Turn::new(plan, contender, self.began);
             for scenario in scenarios {
+                if self.has_failed_comparison() {
+                    return Ok(());
+                }
+
                 turn.measure(scenario, self.results.section_mut(scenario.name));
             }
             if let Some(backend) = turn.backend.filter(|_| contender.variant.is_empty()) {
@@ -101,6 +111,9 @@ impl Driver<'_> {
         }
         scenarios.iter().for_each(|it| self.results.section_mut(it.name).rounds += 1);
         self.order.reverse();
+        if self.results.compares_builds() {
+            regression::check_completeness(&mut self.results);
+        }
         Ok(())
     }
 }

@@ -3,7 +3,7 @@
 use std::fs::File;
 use std::time::Instant;
 
-use anyhow::Result;
+use anyhow::{Result, anyhow};
 
 use super::plan::{Contender, Plan};
 use super::suite::Suite;
@@ -11,7 +11,7 @@ use crate::host;
 use crate::results::{Sample, Section};
 use crate::scenarios::{NotApplicable, Run, Scenario};
 use crate::stage::{Settings, Stage, on_clean_stage, warm_up};
-use crate::systems::{Cluster, Durability, Place, System};
+use crate::systems::{Cluster, Place, System};
 
 /// Kafka first runs a load that its warm-up does not cover, for this share of the warm-up.
 const REHEARSAL_SHARE: f64 = 0.25;
@@ -61,6 +61,9 @@ impl<'a> Turn<'a> {
             let parts = [sample.variant.as_str(), variant].into_iter().filter(|it| !it.is_empty());
             sample.variant = parts.collect::<Vec<_>>().join(", ");
             eprintln!("    {}", sample.summary(scenario.headline));
+            if sample.system == System::Millrace && sample.get("acknowledged and lost") > 0.0 {
+                section.fail(name, &anyhow!("it has lost acknowledged records"));
+            }
             section.samples.push(sample);
         }
     }
@@ -87,9 +90,17 @@ impl<'a> Turn<'a> {
             Run::Shared(run) | Run::New(run) => {
                 let cluster = self.warm_nodes(place)?;
                 if scenario.needs_rehearsal && place.system == System::Kafka {
-                    let seconds = (settings.warm_up * REHEARSAL_SHARE).max(0.1);
-                    let settings = Settings { seconds, is_headline: true, ..settings.clone() };
-                    on_clean_stage(cluster, Durability::Memory, &settings, run)?;
+                    let seconds = (settings.warm_up * REHEARSAL_SHARE
+                        / settings.durabilities.len() as f64)
+                        .max(0.1);
+                    let settings = Settings {
+                        seconds,
+                        is_headline: true,
+                        waits_for_device: false,
+                        ..settings.clone()
+                    };
+                    settings
+                        .for_each_durability(|it| on_clean_stage(cluster, it, &settings, run))?;
                 }
                 settings.for_each_durability(|it| on_clean_stage(cluster, it, settings, run))
             }

@@ -132,7 +132,8 @@ impl GroupMember {
         }
     }
 
-    /// Handles a response. Returns its error code and, on success, the pause before the next request.
+    /// Handles a response. Returns its error code and, on success, the pause before the next
+    /// request.
     fn receive(&mut self, now: u64, frame: &[u8]) -> Result<(i16, u64)> {
         let mut progress = self.progress.borrow_mut();
         match &mut self.step {

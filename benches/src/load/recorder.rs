@@ -96,7 +96,14 @@ impl Recorder {
             self.produce.saturating_record(now - sent_ns);
         }
         self.all_bytes += bytes;
-        if self.is_full() && now < self.window.end_ns {
+        if self.is_full() {
+            self.close(now);
+        }
+    }
+
+    /// Ends the window early.
+    pub fn close(&mut self, now: u64) {
+        if now < self.window.end_ns {
             self.window = Window { start_ns: self.window.start_ns.min(now), end_ns: now };
         }
     }

@@ -98,6 +98,9 @@ impl Agent for SaturatingProducer {
         };
         if !rejected {
             recorder.acked(now, sent.at_ns, sent.records, sent.bytes);
+        } else {
+            // Every later batch of the partition would be out of sequence.
+            recorder.close(now);
         }
         Ok(())
     }

@@ -44,8 +44,8 @@ impl SharedWindow {
     }
 }
 
-/// Runs `side` on a thread that gets the CPU only while this one sleeps, and `measured` on this one.
-/// The window closes at the latest when `side` ends.
+/// Runs `side` on a thread that gets the CPU only while this one sleeps, and `measured` on this
+/// one. The window closes at the latest when `side` ends.
 pub fn beside<M, S: Send>(
     measured: impl FnOnce(&Arc<SharedWindow>) -> Result<M>,
     side: impl FnOnce(&SharedWindow) -> Result<S> + Send,

@@ -76,6 +76,7 @@ fn report_row(row: Row<'_>, matching: (&str, Durability, Durability)) -> Option<
         "right": median(&Vec::from_iter(used().map(|it| it.right.value)))?,
         "ratio": median(&ratios)?, "interval": bootstrap_interval(&ratios),
         "pairs": ratios.len(), "rejected": rounds.len() - ratios.len(), "noisy": noisy,
+        "withheld": both.left.is_withheld() || both.right.is_withheld(),
         "kafka_threads": both.left.samples[0].variant, "limit": both.right.limit(row.section),
     }))
 }
@@ -88,7 +89,8 @@ fn trading_fields(results: &Results) -> Value {
     json!({
         "trading_windows": of(80, |it| json!({
             "point": {"stack": it.stack, "durability": it.durability, "per_second": it.rate},
-            "variant": it.variant.replace("fitted", "fitted threads").replace("default", "default threads"),
+            "variant": it.variant.replace("fitted", "fitted threads")
+                .replace("default", "default threads"),
             "buckets": it.histograms.get("end-to-end"), "is_noisy": it.usage.is_noisy(),
             "paused": it.get("gaps between polls") / 100.0,
         })),
@@ -164,6 +166,7 @@ mod tests {
             "id": {"scenario": 0, "point": "maximum"}, "matching": "D1", "metric": "MB/s in",
             "unit": "MB/s", "left": 2.0, "right": 3.0, "ratio": 1.5, "interval": [1.5, 1.5],
             "pairs": 2, "rejected": 0, "noisy": false, "kafka_threads": "", "limit": null,
+            "withheld": false,
         });
         assert_eq!((&all["rows"], &all["samples"][1]["side"]), (&json!([row]), &json!(1)));
         assert_eq!(export(&import(all.clone()).unwrap()).unwrap(), all);

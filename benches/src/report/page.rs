@@ -27,12 +27,14 @@ fn blocks(results: &Results) -> Vec<Block> {
     let text = |text: &str| Block::Text(text.to_owned());
     let quick = results.is_quick.then(|| text("This is a quick check, not a measurement."));
     let mut all = Vec::from_iter(quick);
+    all.extend(results.is_unfinished.then(|| text("This run has not ended.")));
     for section in &results.sections {
         all.push(Block::Heading(section.title()));
         all.extend(section.definition().map(|it| text(it.about)));
         all.push(Block::Grid(tables::of_section(results, section)));
         let rejected = section.samples.iter().filter(|it| !it.errors.is_empty()).map(|it| {
-            format!("{} returned errors (code: count) {:?}", it.system.name(), it.errors)
+            let side = results.sides.get(it.side).map_or("", String::as_str);
+            format!("{side} returned errors (code: count) {:?}", it.errors)
         });
         let notes = section.failures.iter().chain(&section.notes).cloned();
         all.push(Block::List(notes.chain(rejected).collect()));
@@ -42,17 +44,13 @@ fn blocks(results: &Results) -> Vec<Block> {
     all.extend([Block::Heading("Conditions".to_owned()), text(LEGEND)]);
     all.push(Block::Grid(tables::of_host(results)));
     all.push(Block::List(conditions.chain([duration]).collect()));
-    if results.compares_builds() {
+    if results.compares_builds() && !results.is_unfinished && results.failures().is_empty() {
         let line = |(row, it): (Row<'_>, Suspicion)| {
             format!("{}, {}, {}: {}", row.section.scenario, row.point, row.metric.name, it.text())
         };
         let lines: Vec<_> = regression::suspicions(results).into_iter().map(line).collect();
         all.push(Block::Heading("Losses".to_owned()));
-        all.push(if lines.is_empty() {
-            text("None in the rows above.")
-        } else {
-            Block::List(lines)
-        });
+        all.push(if lines.is_empty() { text("None.") } else { Block::List(lines) });
     }
     all.retain(|block| match block {
         Block::Heading(_) | Block::Text(_) => true,

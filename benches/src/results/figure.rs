@@ -80,14 +80,15 @@ impl<'a> Figure<'a> {
         self.samples.iter().any(|sample| sample.withheld.contains(self.metric.name))
     }
 
-    /// Whether it is a tail percentile with too few samples, or with a window between two checkpoints.
+    /// Whether it is a tail percentile with too few samples, or with a window between two
+    /// checkpoints.
     pub fn is_tentative(&self) -> bool {
         let Some((_, quantile @ 0.9..)) = self.metric.percentile() else { return false };
         self.latencies().count() < (TAIL_SAMPLES_MIN / (1.0 - quantile)).round()
             || self.samples.iter().any(|it| it.window_seconds < CHECKPOINT_SECONDS)
     }
 
-    /// Whether most windows were.
+    /// Whether most windows were noisy.
     pub fn is_noisy(&self) -> bool {
         2 * self.samples.iter().filter(|it| it.usage.is_noisy()).count() > self.samples.len()
     }

@@ -12,7 +12,8 @@ pub struct Metric {
     pub name: &'static str,
     pub unit: &'static str,
     pub better: Better,
-    /// Added to both builds' values before they are compared, so that a change near zero is no loss.
+    /// Added to both builds' values before they are compared, so that a change near zero is no
+    /// loss.
     pub negligible: f64,
 }
 
@@ -178,6 +179,8 @@ pub const METRICS: &[Metric] = &[
 
 #[cfg(test)]
 mod tests {
+    use super::*;
+    use crate::scenarios::SCENARIOS;
 
     #[test]
     fn scenario_names_are_unique_and_every_headline_metric_exists() {

@@ -1,25 +1,33 @@
 //! Decides whether a build is worse than its baseline.
 //!
-//! A row is *suspected* while every round has been worse by more than the spread of the rounds. Its
-//! scenario is then repeated, and six such rounds make it a *loss*. A run has over a hundred rows, so
-//! fewer rounds would find a loss in most comparisons of a build with itself.
+//! A row is *suspected* while its rounds are worse by more than their spread. Its scenario is then
+//! repeated, and six worse rounds make it a *loss*. A run has over a hundred rows, so fewer rounds
+//! would find a loss in most comparisons of a build with itself.
 
 use std::collections::BTreeSet;
+
+use anyhow::anyhow;
 
 use super::comparison::{Comparison, PAIRS, Row};
 use super::metric::Better;
 use super::run::Results;
-use super::statistics::range;
 
 const ROUNDS_OF_A_LOSS: usize = 6;
 /// Bounds of the spread. The upper one keeps one far worse round from hiding a loss.
 const SPREAD_MIN: f64 = 0.03;
 const SPREAD_MAX: f64 = 0.10;
 
+/// If all other rounds are this many times worse, one round does not clear a row: the baseline may
+/// have met a stall of the host.
+const CLEAR_FACTOR: f64 = 1.5;
+/// Tails vary far more than other figures, so their factors count only to this power.
+const TAIL_EXPONENT: f64 = 0.25;
+
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct Suspicion {
+    /// The rounds that were worse.
     rounds: usize,
-    /// How many times worse the best round was.
+    /// How many times worse the best of them was.
     factor: f64,
 }
 
@@ -34,10 +42,17 @@ impl Suspicion {
                 Better::Neither => None,
             }
         };
-        let factors = comparison.rounds().iter().map(factor).collect::<Option<Vec<_>>>()?;
-        let (factor, worst) = range(&factors)?;
-        let spread = (worst - factor).clamp(SPREAD_MIN, SPREAD_MAX);
-        (factor > 1.0 + spread).then_some(Suspicion { rounds: factors.len(), factor })
+        let mut factors = comparison.rounds().iter().map(factor).collect::<Option<Vec<_>>>()?;
+        if metric.percentile().is_some_and(|(_, quantile)| quantile > 0.5) {
+            factors.iter_mut().for_each(|factor| *factor = factor.powf(TAIL_EXPONENT));
+        }
+        factors.sort_by(f64::total_cmp);
+        let spread = (factors.last()? - factors[0]).clamp(SPREAD_MIN, SPREAD_MAX);
+        let above = |skipped: usize, bound: f64| {
+            let factor = *factors.get(skipped)?;
+            (factor > bound).then_some(Suspicion { rounds: factors.len() - skipped, factor })
+        };
+        above(0, 1.0 + spread).or_else(|| above(1, CLEAR_FACTOR))
     }
 
     pub fn is_loss(self) -> bool {
@@ -46,7 +61,7 @@ impl Suspicion {
 
     pub fn text(self) -> String {
         let word = if self.is_loss() { "LOSS" } else { "suspected" };
-        format!("{word}: worse in all {} round(s)", self.rounds)
+        format!("{word}: worse in {} round(s)", self.rounds)
     }
 }
 
@@ -66,11 +81,37 @@ pub fn has_loss(results: &Results) -> bool {
     suspicions(results).iter().any(|(_, suspicion)| suspicion.is_loss())
 }
 
+/// Fails a section in which this build has rejected requests or lacks a figure of the baseline.
+/// Neither has a ratio, and a build that does less may even look faster.
+pub fn check_completeness(results: &mut Results) {
+    let mut faults = Vec::new();
+    for section in results.sections.iter().filter(|it| it.failures.is_empty()) {
+        let errors =
+            |side| section.samples.iter().find(|it| it.side == side && !it.errors.is_empty());
+        let is_missing = |row: &Row<'_>| {
+            let count = |side, level| row.figure(side, level).map_or(0, |it| it.samples.len());
+            PAIRS.iter().any(|&(level, _)| count(1, level) < count(0, level))
+        };
+        let rejected = errors(1)
+            .filter(|_| errors(0).is_none())
+            .map(|it| anyhow!("it returned errors (code: count) {:?}", it.errors));
+        let missing = results
+            .rows(section)
+            .into_iter()
+            .find(is_missing)
+            .map(|row| anyhow!("it has no {}", row.metric.name));
+        faults.extend(rejected.or(missing).map(|fault| (section.scenario.clone(), fault)));
+    }
+    faults
+        .iter()
+        .for_each(|(scenario, fault)| results.section_mut(scenario).fail("this build", fault));
+}
+
 /// Empty once the outcome of the run is decided.
 pub fn scenarios_to_repeat(results: &Results) -> Vec<String> {
     let (is_decided, mut seen) = (has_loss(results), BTreeSet::new());
     let sections = suspicions(results).into_iter().map(|(row, _)| row.section);
-    let open = sections.filter(|it| !is_decided && it.rounds < ROUNDS_OF_A_LOSS);
+    let open = sections.filter(|it| !is_decided && it.rounds <= ROUNDS_OF_A_LOSS);
     open.map(|it| &it.scenario).filter(|it| seen.insert(*it)).cloned().collect()
 }
 
@@ -100,6 +141,35 @@ mod tests {
         assert_eq!(outcome("device bytes per byte", 2.0, &[2.02; 6]), (false, false));
         assert_eq!(outcome("page faults per MiB", 0.001, &[0.004; 6]), (false, false));
         assert_eq!(outcome("page faults per MiB", 0.0, &[9.0; 6]), (false, true));
+    }
+
+    #[test]
+    fn one_outlier_does_not_hide_a_large_loss_and_a_tail_must_lose_more() {
+        assert_eq!(outcome("MB/s in", 100.0, &[120.0, 50.0]), (true, false));
+        assert_eq!(outcome("MB/s in", 100.0, &[120.0, 50.0, 99.0]), (false, false));
+        assert_eq!(
+            outcome("MB/s in", 100.0, &[120.0, 50.0, 50.0, 50.0, 50.0, 50.0, 50.0]),
+            (false, true)
+        );
+        for (new, is_suspected) in [(130.0, false), (160.0, true)] {
+            let mut results =
+                Results::example(Suite::Against, "produce p99", &[[100.0, new], [100.0, 400.0]]);
+            results.sections[0].scenario = "latency".to_owned();
+            assert_eq!(suspicions(&results).len(), usize::from(is_suspected));
+        }
+    }
+
+    #[test]
+    fn a_build_that_rejects_records_or_lacks_a_figure_fails() {
+        for (new, errors, failures) in
+            [(1.0, None, 0), (1.0, Some((10, 5)), 1), (f64::NAN, None, 1)]
+        {
+            let mut results =
+                Results::example(Suite::Against, "MB/s in", &[[1.0, new], [1.0, 1.0]]);
+            results.sections[0].samples[1].errors.extend(errors);
+            check_completeness(&mut results);
+            assert_eq!(results.failures().len(), failures);
+        }
     }
 
     #[test]

@@ -10,7 +10,7 @@ use crate::scenarios::{SCENARIOS, Scenario};
 
 #[derive(Default, Serialize, Deserialize)]
 pub struct Results {
-    /// Of the suite, and of the report's files.
+    /// The name of the suite, and of the report's files.
     #[serde(default)]
     pub name: String,
     /// The names of one side or two. A ratio is the second over the first.
@@ -21,6 +21,8 @@ pub struct Results {
     pub setup: Setup,
     pub backends_only: bool,
     pub is_quick: bool,
+    #[serde(default)]
+    pub is_unfinished: bool,
     /// The back end that `millrace.io.backend=auto` chose.
     pub default_backend: String,
     pub seconds: f64,

@@ -168,8 +168,8 @@ impl Sample {
         self.histograms.insert(what.to_owned(), buckets);
     }
 
-    /// Withholds the latencies if the broker has not sustained the rate. `cpus` is `None` where busy
-    /// CPUs are intended: a node polls, or a neighbour takes whatever time is left.
+    /// Withholds the latencies if the broker has not sustained the rate. `cpus` is `None` where
+    /// busy CPUs are intended: a node polls, or a neighbour takes whatever time is left.
     pub fn check_overload(&mut self, cpus: Option<usize>) {
         let used = self.usage.broker_cpu_s / self.usage.seconds;
         let is_queueing = self.get("produce p50").max(self.get("end-to-end p50")) > QUEUEING_US;
@@ -182,7 +182,11 @@ impl Sample {
         self.withhold(|metric| metric.percentile().is_some());
     }
 
-    pub fn withhold(&mut self, is_withheld: impl Fn(&Metric) -> bool) {
+    pub fn withhold_rates(&mut self) {
+        self.withhold(|metric| metric.unit.ends_with("/s"));
+    }
+
+    fn withhold(&mut self, is_withheld: impl Fn(&Metric) -> bool) {
         self.withheld
             .extend(METRICS.iter().filter(|it| is_withheld(it)).map(|it| it.name.to_owned()));
     }
@@ -200,6 +204,7 @@ impl Sample {
 
 #[cfg(test)]
 mod tests {
+    use super::*;
 
     #[test]
     fn a_saturated_cpu_or_a_standing_queue_withholds_latencies_but_no_cost() {

@@ -32,6 +32,8 @@ use crate::scenarios::writes::{
     new_node_16k, recompression, replicated, small_records, transactions, unbatched,
 };
 
+const LATENCY: &[&str] =
+    &["produce p50", "produce p99", "end-to-end p50", "end-to-end p99", "CPU per request"];
 const INGEST: &[&str] =
     &["MB/s in", "CPU per GB", "client CPU", "device bytes per byte", "smallest replica"];
 const READS: &[&str] =
@@ -47,7 +49,7 @@ const fn ours(name: &'static str, number: u8, run: Run, about: &'static str) -> 
 
 pub const SCENARIOS: &[Scenario] = &[
     both("latency", 1, Shared(latency::run), "one partition, 256 B, one record per request")
-        .headline(&["produce p50", "produce p99", "CPU per request"])
+        .headline(LATENCY)
         .rehearsed()
         .also_remote(),
     both(
@@ -136,12 +138,6 @@ pub const SCENARIOS: &[Scenario] = &[
         Shared(share_group::run),
         "8 members of a share group accept a backlog",
     ),
-    ours(
-        "large-assignment",
-        32,
-        Shared(large_assignment::run),
-        "1,000 members share 10,000 partitions",
-    ),
     both(
         "handshakes",
         41,
@@ -165,7 +161,7 @@ pub const SCENARIOS: &[Scenario] = &[
         Shared(replicated_latency::run),
         "small records with three replicas",
     )
-    .headline(&["produce p50", "produce p99", "CPU per request"])
+    .headline(LATENCY)
     .rehearsed()
     .on_cluster(),
     both("replicated", 4, Shared(replicated::run), "1 MiB batches with three replicas")
@@ -189,6 +185,12 @@ pub const SCENARIOS: &[Scenario] = &[
         "2,000 records/s over up to 10,000 partitions",
     ),
     both("rejoin", 20, Own(rejoin::run), "2,000 records/s while a replica catches up").on_cluster(),
+    ours(
+        "large-assignment",
+        32,
+        New(large_assignment::run),
+        "1,000 members share 10,000 partitions",
+    ),
     ours("many-topics", 30, Own(many_topics::run), "one more topic beside up to 100,000"),
     ours("many-groups", 31, Own(many_groups::run), "one of seven nodes dies; 210 Raft groups")
         .on_nodes(many_groups::NODES),

@@ -69,7 +69,12 @@ impl Paced {
     /// Writes to `topic` and reads it from its beginning for a window.
     pub fn run(self, stage: &mut Stage<'_>, topic: &str, point: &str) -> Result<Sample> {
         let engine = self.engine(stage, topic)?;
-        stage.measure_paced(engine, point)
+        let mut sample = stage.measure_paced(engine, point)?;
+        // Records that a consumer has not reached are in no histogram.
+        if sample.get("MB/s out") < 0.95 * sample.get("MB/s in") * self.readers as f64 {
+            sample.withhold_latencies();
+        }
+        Ok(sample)
     }
 
     /// Like [`Paced::run`], on a new topic. The rate names the point.

@@ -1,4 +1,5 @@
-//! Producers that write as fast as a broker accepts, and the steady state in which they are measured.
+//! Producers that write as fast as a broker accepts, and the steady state in which they are
+//! measured.
 
 use anyhow::{Result, ensure};
 
@@ -27,6 +28,8 @@ pub const WAL_BATCHES: Ingest = Ingest { batch_bytes: 24 << 10, ..BIG_BATCHES };
 
 /// Twice the largest WAL file, so that a WAL that still grows does so in every step.
 pub const STEP_BYTES: u64 = 256 << 20;
+/// Below this, the rate is that of a majority, which the cluster cannot sustain.
+const REPLICA_PERCENT_MIN: f64 = 90.0;
 const PRODUCERS: usize = 4;
 /// Java's producer fills a request up to this size with batches of different partitions.
 const REQUEST_BYTES: usize = 1 << 20;
@@ -59,6 +62,9 @@ impl Ingest {
         if stage.place.nodes > 1 {
             sample.set("smallest replica", self.smallest_replicas(stage, topic)?);
         }
+        if sample.get("smallest replica") < REPLICA_PERCENT_MIN {
+            sample.withhold_rates();
+        }
         Ok(vec![sample])
     }
 
@@ -77,6 +83,11 @@ impl Ingest {
             (before, is_steady) = (after, after < before + STEP_BYTES / 8);
         }
         Ok(topic)
+    }
+
+    /// Before a paced load, which must not pay for the dirty pages of a faster one.
+    pub fn age_nodes(self, stage: &mut Stage<'_>) -> Result<String> {
+        self.reach_steady_state(stage).inspect(|_| rustix::fs::sync())
     }
 
     /// Total size of each partition's smallest replica, as a percentage of the largest. A majority

@@ -21,6 +21,8 @@ use crate::results::Sample;
 use crate::systems::{Cluster, Durability, Place, System, tls_address};
 use crate::wire::{Admin, Connection};
 
+/// The free space of remote nodes is unknown.
+const REMOTE_BYTES_MAX: u64 = 20_000_000_000;
 const PROBE_LIMIT: Duration = Duration::from_secs(60);
 
 pub struct Stage<'a> {
@@ -86,7 +88,7 @@ impl<'a> Stage<'a> {
     pub fn mark_saturated(&self, sample: &mut Sample) {
         sample.withhold_latencies();
         if self.system == System::Kafka && self.place.is_crowded() {
-            sample.withhold(|metric| metric.unit.ends_with("/s"));
+            sample.withhold_rates();
         }
     }
 
@@ -102,7 +104,8 @@ impl<'a> Stage<'a> {
         Ok(sample)
     }
 
-    /// A node on its own CPUs may be kept busy on purpose, but nodes that share one wait for each other.
+    /// A node on its own CPUs may be kept busy on purpose, but nodes that share one wait for each
+    /// other.
     pub fn check_overload(&self, sample: &mut Sample) -> Result<()> {
         let is_exempt =
             (self.has_greedy_neighbour || self.cluster.polls()) && !self.place.is_crowded();
@@ -148,7 +151,8 @@ impl<'a> Stage<'a> {
         Ok((name, probes))
     }
 
-    /// Waits until the preferred leaders accept records, and returns the offsets of its own records.
+    /// Waits until the preferred leaders accept records, and returns the offsets of its own
+    /// records.
     pub fn probe(&mut self, name: &str, partitions: i32) -> Result<BTreeMap<i32, i64>> {
         self.admin.wait_for_leaders(name, partitions)?;
         // The load sticks to the leaders it finds. A leadership that moved during an earlier load
@@ -228,6 +232,7 @@ impl<'a> Stage<'a> {
     /// For the next window, which closes early rather than take half of the free disk space.
     pub fn recorder(&self) -> Result<Recorder> {
         let mut recorder = Recorder::new(self.window(self.settings.seconds));
+        recorder.bytes_max = REMOTE_BYTES_MAX;
         if !self.cluster.is_remote() {
             let disk = rustix::fs::statvfs(&self.place.dir)?;
             recorder.bytes_max = disk.f_bavail * disk.f_frsize / 2 / u64::from(self.place.nodes);

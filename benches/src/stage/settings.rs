@@ -40,7 +40,8 @@ pub struct Settings {
     pub departures: Vec<Departure>,
     pub stacks: Vec<Stack>,
     pub backlog_bytes: u64,
-    /// Whether the host is given time to settle before nodes start and before a latency is measured.
+    /// Whether the host is given time to settle before nodes start and before a latency is
+    /// measured.
     pub waits_for_device: bool,
     /// The count makes every system call of the host slightly slower.
     pub counts_system_calls: bool,

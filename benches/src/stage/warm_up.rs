@@ -24,6 +24,10 @@ const REMOVAL_TIMEOUT: Duration = Duration::from_secs(120);
 pub fn warm_up(cluster: &Cluster, settings: &Settings) -> Result<()> {
     let is_native = cluster.place.system == System::Millrace;
     let mut left = if is_native { settings.warm_up.min(NATIVE_SECONDS) } else { settings.warm_up };
+    if !is_native && cluster.place.is_crowded() {
+        // Each JVM has only its share of the CPU time.
+        left *= f64::from(cluster.place.nodes);
+    }
     while left > 0.0 {
         let slice = on_clean_stage(cluster, Durability::Memory, settings, |stage| {
             if is_native && !cluster.is_remote() {

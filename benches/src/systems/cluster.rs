@@ -237,7 +237,10 @@ impl Cluster {
     /// Sends SIGTERM to all nodes and waits for them to exit.
     pub fn stop(&self) -> Result<()> {
         let mut running = self.running();
-        running.stop(STOP_LIMIT).or_else(|_| running.kill())
+        match running.stop(STOP_LIMIT) {
+            Err(_) if self.place.system == System::Kafka => running.kill(),
+            stopped => stopped,
+        }
     }
 }
 

@@ -67,8 +67,8 @@ impl Cluster {
         })
     }
 
-    /// Gives Millrace `millrace.tuning=latency`, with a Unix socket on a single node and metrics in a
-    /// cluster.
+    /// Gives Millrace `millrace.tuning=latency`, with a Unix socket on a single node and metrics in
+    /// a cluster.
     pub fn tune_for_latency(&mut self) -> Result<()> {
         if self.place.system == System::Kafka {
             return Ok(());
@@ -116,6 +116,7 @@ fn sum_of(name: &str, page: &str) -> Result<f64> {
 
 #[cfg(test)]
 mod tests {
+    use super::*;
 
     #[test]
     fn a_missing_metric_is_not_a_count_of_zero() {

@@ -90,7 +90,7 @@ mod tests {
     #[test]
     fn only_records_are_skipped_even_if_the_last_batch_is_cut_off() {
         let template = BatchTemplate::fill(&mut Payload::new(1), 100, 1_000).unwrap();
-        let batch = template.stamped(ProducerIdentity { id: 1, epoch: 0 }, 0, None);
+        let batch = template.stamped(ProducerIdentity { id: 1, epoch: 0 }, 0);
         let mut frame = [&[0; 19][..], &[2, 2, b't', 3]].concat();
         for cut in [10, 100] {
             let length = batch.len() + cut + 1;

@@ -1,8 +1,8 @@
 //! `cargo xtask bench`: builds the broker and the load generator, and runs the scenarios.
 //!
 //! Both use the profile `dist`, from which figures are published, unless `--profile NAME` selects
-//! another one. Other arguments go to `benches`, except `--c-client`. If `--against` names a release
-//! or a commit, that is built with the same profile.
+//! another one. Other arguments go to `benches`, except `--c-client`. If `--against` names a
+//! release or a commit, that is built with the same profile.
 
 use crate::dist::{LIBRARY_PROFILE, Library};
 use crate::{broker, releases, step};

@@ -14,7 +14,7 @@ const LOADS: [&str; 4] = [
     "--trading --scenario client-latency --stack tcp --rate 1000,5000 --nodes 3",
     "--only millrace --durability synced --backlog-mb 64 \
      --scenario ingest,small-records,unbatched,fan-out,transactions,backlog,tls,compaction",
-    "--only millrace --scenario ingest,unbatched  --durability synced --nodes 3",
+    "--only millrace --scenario ingest,unbatched --durability synced --nodes 3",
 ];
 const COMMON_ARGUMENTS: &str =
     "--quick --seconds 1.5 --warm-up 1 --unprivileged --no-probes --no-idle-wait --port 21092";
@@ -104,7 +104,7 @@ impl Tools {
         let counters = tempfile::tempdir_in(work)?;
         for load in LOADS {
             let mut benches = step::tool("benches")?;
-            benches.args(load.split(' ')).args(COMMON_ARGUMENTS.split(' '));
+            benches.args(load.split_whitespace()).args(COMMON_ARGUMENTS.split(' '));
             benches.arg("--out").arg(work.join("training")).stdout(std::process::Stdio::null());
             benches.env(broker::BINARY_VARIABLE, binary).env("MILLRACE_SET", SETTINGS);
             step::must(benches.env("LLVM_PROFILE_FILE", counters.path().join("%p%c.profraw")))?;

@@ -40,7 +40,8 @@ fn measure(
     durability: Durability,
     count: i32,
 ) -> Result<Vec<Sample>> {
-    // After a kill, Kafka waits for a session timeout, however warm it is and however often it is tried.
+    // After a kill, Kafka waits for a session timeout, however warm it is and however often it is
+    // tried.
     let (departures, repeats) = match (settings.is_headline, place.system) {
         (true, System::Kafka) => (&[Departure::Kill][..], 1),
         (true, System::Millrace) => (&[Departure::Kill][..], 2),

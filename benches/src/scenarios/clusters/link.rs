@@ -1,7 +1,8 @@
 //! A link and MirrorMaker 2 copy the same backlog between the same two nodes.
 //!
 //! The link's time includes its creation. MirrorMaker's begins with its first record, so it leaves
-//! out the start of the JVM, and MirrorMaker runs on the load generator's CPUs, beside the brokers'.
+//! out the start of the JVM, and MirrorMaker runs on the load generator's CPUs, beside the
+//! brokers'.
 
 use std::net::SocketAddr;
 use std::path::Path;

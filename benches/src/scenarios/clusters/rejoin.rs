@@ -26,7 +26,9 @@ const POLL: Duration = Duration::from_millis(20);
 
 pub fn run(place: &Place, settings: &Settings) -> Result<Vec<Sample>> {
     settings.for_each_durability(|durability| {
-        let cluster = Cluster::plain(place)?;
+        // The load keeps the leaders that it found.
+        let cluster =
+            Cluster::configured(place, |it| it.add_settings("auto.leader.rebalance.enable=false"))?;
         warm_up(&cluster, settings)?;
         measure(Stage::new(&cluster, durability, settings)?)
     })

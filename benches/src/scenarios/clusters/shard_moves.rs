@@ -1,5 +1,5 @@
-//! A node restarts with two shards instead of one, and its topic is spread while a producer writes to
-//! one of the moving partitions.
+//! A node restarts with two shards instead of one, and its topic is spread while a producer writes
+//! to one of the moving partitions.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};

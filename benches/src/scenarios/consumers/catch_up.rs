@@ -13,7 +13,7 @@ const LIVE: Paced = Paced { readers: 1, ..Paced::bulk(30e6) };
 
 pub fn run(stage: &mut Stage<'_>) -> Result<Vec<Sample>> {
     let backlog = BIG_BATCHES.fill(stage, "backlog", stage.settings.backlog_bytes)?;
-    WAL_BATCHES.reach_steady_state(stage)?;
+    WAL_BATCHES.age_nodes(stage)?;
     [1, 4].into_iter().map(|readers| measure(stage, &backlog, readers)).collect()
 }
 
@@ -31,5 +31,7 @@ fn measure(stage: &mut Stage<'_>, backlog: &str, readers: usize) -> Result<Sampl
         },
     )?;
     sample.take_reads(&read, sample.usage);
+    let megabytes = (sample.get("MB/s in") + sample.get("MB/s out")) * sample.usage.seconds;
+    sample.set("CPU per GB", sample.usage.broker_cpu_s * 1e3 / megabytes);
     Ok(sample)
 }

@@ -1,4 +1,5 @@
-//! A consumer that starts some time after its producer has ended, as when two tools are run by hand.
+//! A consumer that starts some time after its producer has ended, as when two tools are run by
+//! hand.
 
 use std::time::Duration;
 

@@ -1,8 +1,8 @@
 //! Eight members of a share group work off the backlog of one partition.
 //!
 //! A saturating producer writes the backlog for one window. A first group consumes it to warm the
-//! JVM and the page cache. The rate is that of a second group, from its first confirmed accept until
-//! the window or the backlog ends.
+//! JVM and the page cache. The rate is that of a second group, from its first confirmed accept
+//! until the window or the backlog ends.
 
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};

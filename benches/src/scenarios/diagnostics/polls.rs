@@ -1,5 +1,5 @@
-//! The CPU time of each `poll` of `millrace-client` on three transports, under loads that tempt it to
-//! do too much at once.
+//! The CPU time of each `poll` of `millrace-client` on three transports, under loads that tempt it
+//! to do too much at once.
 
 use std::io::Write;
 use std::ops::Range;

@@ -72,6 +72,7 @@ fn measure(mut stage: Stage<'_>, gateway: SocketAddr) -> Result<Vec<Sample>> {
         fleet.receive(Duration::from_nanos(GAP_NS))?;
     }
     sample.latencies("produce", &fleet.recorder.produce);
+    stage.check_overload(&mut sample)?;
     let requests = fleet.recorder.produce.len() as f64;
     sample.set("requests/s", requests / sample.usage.seconds);
     sample.set("CPU per request", sample.usage.broker_cpu_s * 1e6 / requests);

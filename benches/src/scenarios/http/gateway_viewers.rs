@@ -69,6 +69,7 @@ fn measure(mut stage: Stage<'_>, gateway: SocketAddr) -> Result<Vec<Sample>> {
     };
     let records = (stage.settings.seconds * RATE as f64).ceil() as u64;
     let mut small = measure_point(&format!("{RATE} records/s"), records, SMALL_BYTES)?;
+    stage.check_overload(&mut small)?;
     let large = measure_point("one record of 1 MB", 1, LARGE_BYTES)?;
     while audience.viewers.len() < VIEWERS_MAX && audience.add()? {}
     let admitted = audience.viewers.iter().filter(|it| it.status == Some(200));

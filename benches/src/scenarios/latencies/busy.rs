@@ -10,6 +10,7 @@ use anyhow::{Context, Result, ensure};
 use super::neighbours::{Neighbour, paced_megabytes};
 use crate::load::{NEVER_NS, Recorder, Window, beside};
 use crate::results::Sample;
+use crate::scenarios::NotApplicable;
 use crate::scenarios::storage::tiered::store_in_memory;
 use crate::stage::{Paced, Settings, Stage, on_clean_stage, warm_up};
 use crate::systems::{Cluster, Place, System};
@@ -17,6 +18,8 @@ use crate::systems::{Cluster, Place, System};
 const SMALL: Paced = Paced::small(250);
 
 pub fn run(place: &Place, settings: &Settings) -> Result<Vec<Sample>> {
+    let neighbours = Neighbour::chosen(&settings.neighbours, place);
+    ensure!(!neighbours.is_empty(), NotApplicable("uploads need Millrace, and catch-up --nodes 3"));
     let store = store_in_memory()?;
     let mut lines = "log.cleaner.backoff.ms=100\n".to_owned();
     if place.system == System::Millrace {
@@ -34,7 +37,7 @@ pub fn run(place: &Place, settings: &Settings) -> Result<Vec<Sample>> {
         })
     };
     let mut samples = run_beside(Neighbour::Nothing)?;
-    for neighbour in Neighbour::chosen(&settings.neighbours, place) {
+    for neighbour in neighbours {
         let alone = on_clean_stage(cluster, place.system.default_durability(), &side, |stage| {
             let topic = neighbour.prepare(stage, None)?;
             beside(|_| Ok(()), |window| neighbour.run(stage, store.path(), &topic, window))

@@ -11,7 +11,7 @@ const WIDE: Paced = Paced { per_second: 4_000.0, burst: 40, readers: 50, ..Paced
 pub fn run(stage: &mut Stage<'_>) -> Result<Vec<Sample>> {
     let mut loads = vec![WIDE];
     if !stage.settings.is_headline {
-        WAL_BATCHES.reach_steady_state(stage)?;
+        WAL_BATCHES.age_nodes(stage)?;
         loads = [1, 3, 8].map(|readers| Paced { burst: 62, readers, ..Paced::bulk(40e6) }).into();
     }
     let measure = |paced: Paced| {

@@ -16,7 +16,7 @@ const REQUESTS_PER_SECOND: f64 = 800.0;
 pub fn run(stage: &mut Stage<'_>) -> Result<Vec<Sample>> {
     let rate = stage.settings.total_rate.map_or(ALL.per_second, f64::from);
     let burst = ((rate / REQUESTS_PER_SECOND) as usize).max(1);
-    WAL_BATCHES.reach_steady_state(stage)?;
+    WAL_BATCHES.age_nodes(stage)?;
     let measure = |producers: u32| {
         let (topic, mut engine) = (stage.topic("producers", 16)?, Engine::new()?);
         let mut plan = Paced { per_second: rate / f64::from(producers), burst, ..ALL }.plan(&topic);

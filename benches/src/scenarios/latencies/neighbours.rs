@@ -1,8 +1,8 @@
 //! The work that shares the nodes with small records.
 //!
 //! A neighbour opens the window when its work begins, closes it when the work ends, and returns its
-//! rate in MB/s. Jobs of the broker are watched through the sizes of their files, which both systems
-//! lay out alike.
+//! rate in MB/s. Jobs of the broker are watched through the sizes of their files, which both
+//! systems lay out alike.
 
 use std::net::SocketAddr;
 use std::path::Path;
@@ -90,7 +90,7 @@ impl Neighbour {
         let (cluster, bytes) = (stage.cluster, stage.settings.backlog_bytes);
         let topic = match self {
             Neighbour::Nothing => Ok(String::new()),
-            Neighbour::Ingest => return WAL_BATCHES.reach_steady_state(stage),
+            Neighbour::Ingest => return WAL_BATCHES.age_nodes(stage),
             Neighbour::FullIngest => return BIG_BATCHES.reach_steady_state(stage),
             Neighbour::Deletion => BIG_BATCHES.fill(stage, "deleted", bytes),
             Neighbour::Reader => {

@@ -1,8 +1,8 @@
 //! Transactions that write one record to each partition of a topic.
 //!
 //! Each producer is a thread that runs one transaction at a time. EndTxn may be acknowledged before
-//! the markers are written, so `commit` alone hides their cost. It shows in `visible`, the time from
-//! EndTxn to a `read_committed` read, and in the rate of producers that never pause.
+//! the markers are written, so `commit` alone hides their cost. It shows in `visible`, the time
+//! from EndTxn to a `read_committed` read, and in the rate of producers that never pause.
 
 use std::time::Duration;
 
