@@ -275,6 +275,7 @@ impl Args {
             counts_system_calls: suite == Suite::Against,
             is_headline: suite.is_headline(),
             waits_for_device: !self.no_idle_wait,
+            rests: !self.no_idle_wait && !quick && suite != Suite::Against,
             quick,
         })
     }

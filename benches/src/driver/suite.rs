@@ -20,6 +20,8 @@ pub enum Suite {
 
 /// The rows on which back ends differ.
 pub const BACKEND_ROWS: [&str; 4] = ["latency", "unbatched", "ingest", "backlog"];
+/// Their setup does not fit the time of a comparison of builds.
+const SLOW_ROWS: [&str; 2] = ["java-producer", "deletion"];
 const SINGLES: [&str; 3] = ["hot-path", "agreement", "polls"];
 
 impl Suite {
@@ -27,7 +29,10 @@ impl Suite {
         let is_trading = (80..=83).contains(&scenario.number);
         match self {
             Suite::General => !is_trading && !SINGLES.contains(&scenario.name),
-            Suite::Headline | Suite::Against => !scenario.headline.is_empty(),
+            Suite::Headline => !scenario.headline.is_empty(),
+            Suite::Against => {
+                Suite::Headline.contains(scenario) && !SLOW_ROWS.contains(&scenario.name)
+            }
             Suite::Backends => BACKEND_ROWS.contains(&scenario.name),
             Suite::Busy => scenario.name == "busy",
             Suite::Trading => is_trading,
@@ -58,7 +63,7 @@ impl Suite {
         match self {
             Suite::General => (8, 15.0),
             Suite::Headline | Suite::Backends | Suite::Trading => (3, 11.0),
-            Suite::Against => (2, 4.0),
+            Suite::Against => (2, 3.0),
             Suite::Busy => (2, 21.0),
             Suite::Single(_) => (1, 15.0),
         }

@@ -15,6 +15,8 @@ use crate::systems::{Cluster, Place, System};
 
 /// Kafka first runs a load that its warm-up does not cover, for this share of the warm-up.
 const REHEARSAL_SHARE: f64 = 0.25;
+/// By default, each node of a cluster would claim half of the host's memory.
+const CLUSTER_BUDGET: &str = "millrace.memory.bytes=4294967296";
 
 pub struct Turn<'a> {
     plan: &'a Plan,
@@ -93,12 +95,8 @@ impl<'a> Turn<'a> {
                     let seconds = (settings.warm_up * REHEARSAL_SHARE
                         / settings.durabilities.len() as f64)
                         .max(0.1);
-                    let settings = Settings {
-                        seconds,
-                        is_headline: true,
-                        waits_for_device: false,
-                        ..settings.clone()
-                    };
+                    let settings =
+                        Settings { seconds, is_headline: true, rests: false, ..settings.clone() };
                     settings
                         .for_each_durability(|it| on_clean_stage(cluster, it, &settings, run))?;
                 }
@@ -118,8 +116,12 @@ impl<'a> Turn<'a> {
         }
         self.discard_nodes(place);
         let has_tls = self.plan.scenarios.iter().any(|it| it.needs_tls);
-        let cluster =
-            Cluster::configured(place, |it| if has_tls { it.add_tls_listeners() } else { Ok(()) })?;
+        let cluster = Cluster::configured(place, |it| {
+            if place.system == System::Millrace && place.nodes > 1 {
+                it.add_defaults(CLUSTER_BUDGET)?;
+            }
+            if has_tls { it.add_tls_listeners() } else { Ok(()) }
+        })?;
         self.backend = cluster.backend();
         warm_up(&cluster, &self.plan.settings)?;
         Ok(self.shared.insert(cluster))

@@ -8,6 +8,7 @@ use crate::host;
 use crate::host::Usage;
 use crate::load::{BatchTemplate, Engine, Payload, Recorder, Saturate, Window};
 use crate::results::Sample;
+use crate::systems::{Durability, System};
 
 /// The shape of a saturating load.
 #[derive(Clone, Copy)]
@@ -76,7 +77,10 @@ impl Ingest {
             let own = host::resident_bytes(&cluster.pids()) + cluster.stored_bytes(".millrace");
             own + host::dirty_bytes()
         };
-        let (mut before, mut is_steady) = (room(), stage.settings.quick || cluster.is_remote());
+        // A warm Kafka broker that syncs has nothing to fill.
+        let is_full = (stage.system, stage.durability) == (System::Kafka, Durability::Synced);
+        let (mut before, mut is_steady) =
+            (room(), is_full || stage.settings.quick || cluster.is_remote());
         while !is_steady {
             self.write(stage, &topic, STEP_BYTES)?;
             let after = room();

@@ -234,8 +234,7 @@ impl<'a> Stage<'a> {
         let mut recorder = Recorder::new(self.window(self.settings.seconds));
         recorder.bytes_max = REMOTE_BYTES_MAX;
         if !self.cluster.is_remote() {
-            let disk = rustix::fs::statvfs(&self.place.dir)?;
-            recorder.bytes_max = disk.f_bavail * disk.f_frsize / 2 / u64::from(self.place.nodes);
+            recorder.bytes_max = self.place.free_bytes()? / 2 / u64::from(self.place.nodes);
         }
         Ok(recorder)
     }

@@ -40,9 +40,10 @@ pub struct Settings {
     pub departures: Vec<Departure>,
     pub stacks: Vec<Stack>,
     pub backlog_bytes: u64,
-    /// Whether the host is given time to settle before nodes start and before a latency is
-    /// measured.
+    /// Whether new nodes wait for an idle device.
     pub waits_for_device: bool,
+    /// Whether the host settles before a light load. Two builds are treated alike without that.
+    pub rests: bool,
     /// The count makes every system call of the host slightly slower.
     pub counts_system_calls: bool,
     /// Only the point of a scenario's headline rows.

@@ -1,4 +1,4 @@
-//! Brings nodes into a known state: warm before the first scenario, and empty after each.
+//! Brings nodes into a known state: warm before the first scenario, and with room for the next.
 
 use std::time::Duration;
 
@@ -13,12 +13,12 @@ use crate::load::{BatchTemplate, Payload, Recorder, Saturate, Window};
 use crate::systems::{Cluster, Durability, System};
 
 const NATIVE_SECONDS: f64 = 1.0;
-/// The topics of a warm-up are removed after each slice, to bound the disk space.
+/// The topics of a warm-up can be removed after each slice, to bound the disk space.
 const SLICE_SECONDS: f64 = 20.0;
 /// A node may free memory and WAL files for some seconds after a load. A hypervisor then reclaims
 /// that memory, and stalls the disk meanwhile.
 const REST: Duration = Duration::from_secs(8);
-const REMOVAL_TIMEOUT: Duration = Duration::from_secs(120);
+const REMOVAL_TIMEOUT: Duration = Duration::from_secs(1_800);
 
 /// A JVM compiles its hot paths, and a Millrace node creates the WAL files that a light load needs.
 pub fn warm_up(cluster: &Cluster, settings: &Settings) -> Result<()> {
@@ -58,13 +58,14 @@ fn run_mixed_load(stage: &mut Stage<'_>, seconds: f64) -> Result<()> {
 
 /// Lets the host settle after the setup, so that a latency shows only the scenario's own load.
 pub fn rest(stage: &Stage<'_>) {
-    if stage.settings.waits_for_device && !stage.settings.quick && !stage.cluster.is_remote() {
+    if stage.settings.rests && !stage.cluster.is_remote() {
         rustix::fs::sync();
         std::thread::sleep(REST);
     }
 }
 
-/// Runs `work`, and then removes the run's topics and waits until their files are gone.
+/// Runs `work`, and leaves no I/O of it behind. Local nodes keep their topics, and with them their
+/// steady state, until those take a third of the available space.
 pub fn on_clean_stage<T>(
     cluster: &Cluster,
     durability: Durability,
@@ -72,6 +73,12 @@ pub fn on_clean_stage<T>(
     work: impl FnOnce(&mut Stage<'_>) -> Result<T>,
 ) -> Result<T> {
     let done = work(&mut Stage::new(cluster, durability, settings)?);
+    if !cluster.is_remote()
+        && 2 * cluster.stored_bytes(run_topics::prefix()) < cluster.place.free_bytes()?
+    {
+        rustix::fs::sync();
+        return done;
+    }
     let removed = run_topics::remove(cluster.address());
     if let (Err(_), Err(error)) = (&done, &removed) {
         eprintln!("{error:#}");

@@ -46,6 +46,10 @@ impl Place {
         self.remote.is_none() && self.cpus().is_ok_and(|cpus| cpus.len() < self.nodes.into())
     }
 
+    pub fn free_bytes(&self) -> Result<u64> {
+        Ok(rustix::fs::statvfs(&self.dir).map(|disk| disk.f_bavail * disk.f_frsize)?)
+    }
+
     /// Fetches or locates the system's binaries, before anything is timed.
     pub fn prepare(&self) -> Result<()> {
         self.cpus()?;

@@ -43,8 +43,10 @@ const POINTS: [(Route, &str); 4] = [
 
 pub fn run(place: &Place, settings: &Settings) -> Result<Vec<Sample>> {
     let (two_cpus, owner) = cpus(place, settings.load_cpu);
+    // The headline has only medians, so its points share one window.
+    let seconds = settings.seconds / if settings.is_headline { POINTS.len() as f64 } else { 1.0 };
     // Without a disk write, the load's own wake-up would be most of the latency.
-    let settings = &Settings { wait: Wait::Spin, ..settings.clone() };
+    let settings = &Settings { seconds, wait: Wait::Spin, ..settings.clone() };
     let run_point = |(route, point): (Route, &str)| {
         let (shards, broker_cpus, owner) = match route {
             Route::OneShard => (1, place.broker_cpus.clone(), 0),
