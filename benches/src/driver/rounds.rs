@@ -18,8 +18,6 @@ use crate::system_calls::SystemCalls;
 use crate::systems::Place;
 
 const PROBE_WRITES: u32 = 500;
-/// An additional round repeats at most this many scenarios, which bounds a run with many losses.
-const REPEATED_MAX: usize = 4;
 
 struct Driver<'a> {
     plan: &'a Plan,
@@ -40,8 +38,7 @@ pub fn run_plan(plan: &Plan) -> Result<()> {
         driver.run_round(&scenarios)?;
     }
     while !driver.has_failed_comparison() {
-        let mut suspected = regression::scenarios_to_repeat(&driver.results);
-        suspected.truncate(REPEATED_MAX);
+        let suspected = regression::scenarios_to_repeat(&driver.results);
         if suspected.is_empty() {
             break;
         }

@@ -10,9 +10,11 @@ use anyhow::anyhow;
 
 use super::comparison::{Comparison, PAIRS, Row};
 use super::metric::Better;
-use super::run::Results;
+use super::run::{Results, Section};
 
 const ROUNDS_OF_A_LOSS: usize = 6;
+/// An additional round repeats at most this many scenarios.
+const REPEATED_MAX: usize = 4;
 /// Bounds of the spread. The upper one keeps one far worse round from hiding a loss.
 const SPREAD_MIN: f64 = 0.03;
 const SPREAD_MAX: f64 = 0.10;
@@ -108,11 +110,21 @@ pub fn check_completeness(results: &mut Results) {
 }
 
 /// Empty once the outcome of the run is decided.
+///
+/// A slow phase of the host makes all times look worse at once. So only the worst of them are
+/// repeated, while a count or a large loss always is.
 pub fn scenarios_to_repeat(results: &Results) -> Vec<String> {
-    let (is_decided, mut seen) = (has_loss(results), BTreeSet::new());
-    let sections = suspicions(results).into_iter().map(|(row, _)| row.section);
-    let open = sections.filter(|it| !is_decided && it.rounds <= ROUNDS_OF_A_LOSS);
-    open.map(|it| &it.scenario).filter(|it| seen.insert(*it)).cloned().collect()
+    let is_repeated = |section: &Section| section.rounds > results.setup.pairs;
+    let is_first_repetition = !results.sections.iter().any(is_repeated);
+    let (mut all, mut seen) = (suspicions(results), BTreeSet::new());
+    all.retain(|(row, suspicion)| {
+        let is_strong = row.metric.is_count() || suspicion.factor > CLEAR_FACTOR;
+        (is_first_repetition || is_repeated(row.section) || is_strong)
+            && row.section.rounds <= ROUNDS_OF_A_LOSS
+            && seen.insert(&row.section.scenario)
+    });
+    all.truncate(if has_loss(results) { 0 } else { REPEATED_MAX });
+    all.iter().map(|(row, _)| row.section.scenario.clone()).collect()
 }
 
 #[cfg(test)]
@@ -169,6 +181,17 @@ mod tests {
             results.sections[0].samples[1].errors.extend(errors);
             check_completeness(&mut results);
             assert_eq!(results.failures().len(), failures);
+        }
+    }
+
+    #[test]
+    fn once_the_worst_times_are_cleared_only_counts_and_large_losses_are_repeated() {
+        for (metric, new, repeated) in
+            [("CPU per GB", 12.0, 0), ("CPU per GB", 16.0, 1), ("syncs per MiB", 12.0, 1)]
+        {
+            let mut results = Results::example(Suite::Against, metric, &[[10.0, new]; 2]);
+            (results.setup.pairs, results.section_mut("tls").rounds) = (2, 3);
+            assert_eq!(scenarios_to_repeat(&results).len(), repeated, "{metric} {new}");
         }
     }
 

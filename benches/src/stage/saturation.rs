@@ -27,7 +27,7 @@ pub const DEFAULT_BATCHES: Ingest =
 /// Too small to bypass Millrace's WAL.
 pub const WAL_BATCHES: Ingest = Ingest { batch_bytes: 24 << 10, ..BIG_BATCHES };
 
-/// Twice the largest WAL file, so that a WAL that still grows does so in every step.
+/// Twice the largest WAL file.
 pub const STEP_BYTES: u64 = 256 << 20;
 /// Below this, the rate is that of a majority, which the cluster cannot sustain.
 const REPLICA_PERCENT_MIN: f64 = 90.0;
@@ -79,12 +79,16 @@ impl Ingest {
         };
         // A warm Kafka broker that syncs has nothing to fill.
         let is_full = (stage.system, stage.durability) == (System::Kafka, Durability::Synced);
-        let (mut before, mut is_steady) =
-            (room(), is_full || stage.settings.quick || cluster.is_remote());
-        while !is_steady {
+        if is_full || stage.settings.quick || cluster.is_remote() {
+            return Ok(topic);
+        }
+        // A WAL that still grows may add no file in one step.
+        let (needed, mut calm_steps) =
+            (if self.batch_bytes < SMALL_RECORDS.batch_bytes { 2 } else { 1 }, 0);
+        while calm_steps < needed {
+            let before = room();
             self.write(stage, &topic, STEP_BYTES)?;
-            let after = room();
-            (before, is_steady) = (after, after < before + STEP_BYTES / 8);
+            calm_steps = if room() < before + STEP_BYTES / 8 { calm_steps + 1 } else { 0 };
         }
         Ok(topic)
     }
