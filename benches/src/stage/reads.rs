@@ -43,13 +43,17 @@ pub fn read_once(stage: &mut Stage<'_>, topic: &str, point: &str) -> Result<Samp
 /// Makes the next read of a topic come from the drive. Only a restart empties Millrace's own cache.
 pub fn evict(stage: &mut Stage<'_>, topic: &str) -> Result<()> {
     if stage.system == System::Millrace {
-        stage.cluster.restart()?;
-        stage.admin = stage.cluster.ready()?;
+        // Only partitions with a leader are listed, so they are counted before the restart.
+        let mut topics = Vec::new();
         for topic in stage.admin.topic_names()? {
             if topic.starts_with(run_topics::prefix()) {
-                let partitions = stage.admin.placed(&topic)?.len();
-                stage.probe(&topic, partitions.try_into()?)?;
+                topics.push((stage.admin.placed(&topic)?.len(), topic));
             }
+        }
+        stage.cluster.restart()?;
+        stage.admin = stage.cluster.ready()?;
+        for (partitions, topic) in topics {
+            stage.probe(&topic, partitions.try_into()?)?;
         }
     }
     let segments = stage.cluster.segments(topic);
