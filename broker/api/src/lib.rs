@@ -9,6 +9,7 @@ mod error_codes;
 mod fetch;
 mod handlers;
 pub mod in_process;
+mod latency_report;
 mod metadata_cache;
 pub mod node_stats;
 mod pool_monitor;

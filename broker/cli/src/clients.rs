@@ -1,9 +1,10 @@
 //! `millrace cluster clients`: the client connections of all nodes.
 
 use crate::command::{Connect, Output};
+use crate::each_node;
 use crate::output::{json, note, size_or_dash, table};
-use anyhow::{Context, Result, bail};
-use client::{Client, ClientError, Health};
+use anyhow::{Context, Result};
+use client::{Client, Health};
 use serde_json::{Value, json};
 
 #[derive(Debug, clap::Args)]
@@ -31,26 +32,14 @@ fn cursor(text: &str) -> Result<(i32, u64), &'static str> {
 
 pub fn run(args: &Args) -> Result<()> {
     let mut client = args.connect.client()?;
-    let mut nodes: Vec<i32> = client.live_nodes()?.iter().map(|node| node.id).collect();
-    nodes.sort_unstable();
-    match args.node {
-        Some(node) if nodes.contains(&node) => nodes = vec![node],
-        Some(node) => bail!("node {node} is not a live broker; see `millrace cluster nodes`"),
-        None => {}
-    }
+    let mut nodes = each_node::live(&mut client, args.node)?;
     let (first_node, first_id) = args.cursor.unwrap_or_default();
     nodes.retain(|node| *node >= first_node);
-    let (mut rows, mut failures) = (Vec::new(), Vec::new());
-    for &node in &nodes {
+    let mut rows = Vec::new();
+    let failures = each_node::read(&nodes, "clients", |node| {
         let from = if node == first_node { first_id } else { 0 };
-        let Err(error) = read_node(&mut client, args, node, from, &mut rows) else { continue };
-        let is_rejected = error.downcast_ref::<ClientError>().and_then(ClientError::code).is_some();
-        if is_rejected || failures.len() + 1 == nodes.len() {
-            return Err(error);
-        }
-        note(&format!("millrace: the clients of node {node} are missing: {error:#}"));
-        failures.push(json!({ "node": node, "error": format!("{error:#}") }));
-    }
+        read_node(&mut client, args, node, from, &mut rows)
+    })?;
     let next = rows.get(args.limit as usize).map(|it| format!("{}:{}", it["node"], it["id"]));
     rows.truncate(args.limit as usize);
     if args.connect.output == Output::Json {

@@ -4,8 +4,8 @@ pub use crate::connect::{Connect, Output};
 use crate::error_format::ErrorFormat;
 use crate::examples::examples;
 use crate::{
-    acl, bundle, cluster, consume, drive, group, perf, produce, profile, quota, role, schema,
-    store, top, topic, txn, user,
+    acl, cluster, consume, debug, drive, group, perf, produce, profile, quota, role, schema, store,
+    top, topic, txn, user,
 };
 use clap::Subcommand;
 use std::io::ErrorKind;
@@ -129,8 +129,8 @@ pub enum Command {
     Profile(profile::Command),
     /// Collect diagnostics
     #[command(subcommand)]
-    #[command(after_help = examples!("millrace debug bundle"))]
-    Debug(bundle::Command),
+    #[command(after_help = examples!("millrace debug bundle", "millrace debug latency"))]
+    Debug(debug::Command),
 }
 
 /// Runs a command and returns its exit code: 0, or 1 after printing the error on standard error.
@@ -156,7 +156,7 @@ pub fn run(command: Command, errors: ErrorFormat) -> i32 {
         Command::Top(args) => top::run(&args),
         Command::Perf(command) => perf::run(command),
         Command::Profile(command) => profile::run(command),
-        Command::Debug(command) => bundle::run(command),
+        Command::Debug(command) => debug::run(command),
     };
     match done {
         Ok(()) => 0,

@@ -29,6 +29,7 @@ mod durability;
 mod embedded;
 mod failing_disk;
 mod file_access;
+mod flight_recorder;
 mod formation;
 mod full_disk;
 mod full_disks_in_a_cluster;

@@ -182,6 +182,18 @@ test('a connected client is listed, and its id stays text', async () => {
   socket.destroy();
 });
 
+test('the latency chart leads to the flight recorder', async () => {
+  await open('overview');
+  await page.getByRole('link', { name: 'Why slow?' }).click();
+  await page.getByRole('heading', { name: 'Slowest records' }).waitFor();
+  await screenshot('latency');
+  await open('overview');
+  const chart = page.getByRole('img', { name: 'Produce latency' });
+  await chart.locator('text').first().waitFor();
+  await chart.click();
+  await page.getByRole('heading', { name: 'Latency around' }).waitFor();
+});
+
 // The tests of the API stop a node; this cluster has only one.
 test('a page shows the other nodes while one is missing, and its totals do not look healthy', async () => {
   for (const [route, texts] of Object.entries({ drives: [`${folder}/a`, '2 of 3+'], transactions: ['billing/1', 'Unknown'] })) {

@@ -34,6 +34,7 @@ const FILES: &[(&str, &str)] = embed![
     "pages/drives.js",
     "pages/group.js",
     "pages/groups.js",
+    "pages/latency.js",
     "pages/links.js",
     "pages/login.js",
     "pages/overview.js",

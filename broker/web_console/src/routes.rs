@@ -6,8 +6,8 @@ use http_server::Request;
 use serde_json::Value;
 
 use crate::api::{
-    access, backups, clients, configs, connectors, drives, groups, links, overview, reassignments,
-    schemas, topics, transactions,
+    access, backups, clients, configs, connectors, drives, groups, latency, links, overview,
+    reassignments, schemas, topics, transactions,
 };
 use crate::call::Call;
 use crate::error::{ApiError, Result};
@@ -88,6 +88,8 @@ static ROUTES: &[Route] = &[
     large(read("GET", "links", links::list)),
     large(read("GET", "links/*", links::describe)),
     change("POST", "links/*/retry", links::retry),
+    large(read("GET", "latency", latency::report)),
+    large(read("GET", "latency/*", latency::report)),
     large(read("GET", "clients", clients::list)),
     large(read("GET", "clients/*", clients::list)),
     large(read("GET", "drives", drives::list)),

@@ -3,7 +3,7 @@
 /** @import { Point } from './types.js' */
 import { fill, h, svg } from './dom.js';
 import { clock, zoneName } from './format.js';
-import { card } from './widgets.js';
+import { card, link } from './widgets.js';
 
 const [HEIGHT, LEFT, BOTTOM, TOP] = [150, 58, 20, 6];
 const SPAN_MS_MIN = 30_000;
@@ -24,14 +24,16 @@ function roundUp(value) {
  * @param {Series[]} series At most two.
  * @param {(value: number) => string} format
  * @param {number} scaleMin The top of the axis for an idle cluster.
+ * @param {{route: string, label: string}} [details] A page to link to. A click on a point adds its time to the route.
  */
-export function chart(title, series, format, scaleMin) {
+export function chart(title, series, format, scaleMin, details) {
   const [legend, time] = [h('div', 'row'), h('span', 'muted small')];
   const plot = svg('svg', { class: 'chart', role: 'img', 'aria-label': title });
   /** @type {Point[]} */
   let points = [];
   /** @type {?number} */
   let pointerX = null;
+  let chosenTime = 0;
 
   const draw = () => {
     const [width, first, last] = [plot.clientWidth, points[0], points.at(-1)];
@@ -42,6 +44,7 @@ export function chart(title, series, format, scaleMin) {
     const y = (/** @type {number} */ value) => TOP + (1 - value / top) * (HEIGHT - BOTTOM - TOP);
     const distance = (/** @type {Point} */ point) => Math.abs(x(point.time) - (pointerX ?? width));
     const chosen = points.reduce((best, point) => (distance(point) < distance(best) ? point : best));
+    chosenTime = chosen.time;
     // A narrow chart has no room to name the same zone twice.
     const startLabel = zoneName(start) === zoneName(last.time) ? clock(start).slice(0, 8) : clock(start);
     fill(plot,
@@ -75,7 +78,10 @@ export function chart(title, series, format, scaleMin) {
     pointerX = null;
     draw();
   });
-  const element = card(title, [time], legend, plot);
+  plot.addEventListener('click', () => {
+    if (details && chosenTime) location.hash = `#/${details.route}/${chosenTime}`;
+  });
+  const element = card(title, [time, details && link(details.route, details.label)], legend, plot);
   new ResizeObserver(draw).observe(element);
   /** @param {Point[]} history */
   const set = (history) => {

@@ -17,6 +17,7 @@ import { connectorPage, connectorsPage } from './pages/connectors.js';
 import { drivesPage, nodeDrivesPage } from './pages/drives.js';
 import { groupPage } from './pages/group.js';
 import { groupsPage } from './pages/groups.js';
+import { latencyPage } from './pages/latency.js';
 import { linkPage, linksPage } from './pages/links.js';
 import { loginPage } from './pages/login.js';
 import { overviewPage } from './pages/overview.js';
@@ -30,7 +31,7 @@ import { badge, brand, emptyState, heading, link } from './widgets.js';
 /** @typedef {(view: View) => void} Page */
 /** @type {{name: IconName, label: string, page: Page, item?: Page, key?: string}[]} The shortcut is `g` and `key`, or the first letter. */
 const SECTIONS = [
-  { name: 'overview', label: 'Overview', page: overviewPage },
+  { name: 'overview', label: 'Overview', page: overviewPage, item: latencyPage },
   { name: 'topics', label: 'Topics', page: topicsPage, item: topicPage },
   { name: 'groups', label: 'Groups', page: groupsPage, item: groupPage },
   { name: 'clients', label: 'Clients', page: clientsPage, item: clientsPage, key: 'i' },
@@ -60,7 +61,7 @@ async function start(failure) {
   try {
     session = await /** @type {Promise<Session>} */ (get('session'));
     // A bookmark of the console usually names its first page.
-    if (route()[0] === 'overview') history.replaceState(null, '', `#/${homeOf(session)}`);
+    if (route().join('/') === 'overview') history.replaceState(null, '', `#/${homeOf(session)}`);
     fill(document.body, shell(session), toasts);
     showPage();
   } catch (error) {

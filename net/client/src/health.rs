@@ -7,6 +7,7 @@ use crate::error::ClientError;
 use protocol::ApiKey;
 pub use protocol::health::Freshness;
 use protocol::health::{self, Query};
+pub use protocol::latency::Query as LatencyQuery;
 use std::collections::BTreeSet;
 use std::sync::mpsc;
 use std::time::{Duration, Instant};
@@ -69,6 +70,19 @@ impl<'a> Health<'a> {
         let what = || format!("list the clients of node {node}");
         ClientError::check(what, response.error_code, response.error_message.as_deref())?;
         Ok(protocol::clients::page(&response).map(<[u8]>::to_vec))
+    }
+
+    /// What was slow on a node and why, as JSON; `None` if the broker has no flight recorder. The
+    /// request is not retried.
+    pub fn latency(
+        &mut self,
+        node: i32,
+        query: &LatencyQuery,
+    ) -> Result<Option<Vec<u8>>, ClientError> {
+        let response = self.0.node(node)?.call(&query.request())?;
+        let what = || format!("read the flight recorder of node {node}");
+        ClientError::check(what, response.error_code, response.error_message.as_deref())?;
+        Ok(protocol::latency::report(&response).map(<[u8]>::to_vec))
     }
 
     /// The problems that the nodes report, as JSON; `None` if the broker does not know the query.

@@ -62,7 +62,7 @@ pub use disk_space::DiskSpace;
 pub use error::ClientError;
 pub use group_admin::GroupAdmin;
 pub use groups::{CommittedOffset, Group, GroupDescription, GroupMember, Typed};
-pub use health::{Freshness, Health};
+pub use health::{Freshness, Health, LatencyQuery};
 pub use http_endpoint::HttpEndpoint;
 pub use leadership::{Leadership, LeadershipOverview, MaintenanceStatus};
 pub use links::{

@@ -18,6 +18,7 @@ pub mod copy;
 pub mod fetch;
 pub mod guard;
 pub mod health;
+pub mod latency;
 pub mod leadership;
 pub mod link;
 pub mod listing_response;

@@ -33,6 +33,7 @@ pub mod memory;
 mod mutant;
 pub mod net;
 pub mod random;
+pub mod recorder;
 pub mod shards;
 pub mod signal;
 pub mod sync;

@@ -118,6 +118,7 @@ impl Group {
             if !self.membership().has_majority(has) {
                 break;
             }
+            self.responses.awaited.staged = self.responses.sender;
             out.events.push(Event::MajorityStaged(*first));
             self.memory.pending.pop_front();
         }

@@ -257,6 +257,7 @@ impl Group {
                 self.change_members(index, &payload, out);
             }
             self.delivered = index;
+            self.responses.awaited.committed = self.responses.sender;
             self.push_committed(index, out);
         }
         self.memory.committed(self.delivered);

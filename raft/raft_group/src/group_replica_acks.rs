@@ -56,6 +56,7 @@ impl Group {
             let reached = durable.get(nth).copied().unwrap_or_default();
             if marks.reported < marks.requested && reached > marks.reported {
                 marks.reported = reached;
+                self.responses.awaited.replicated = self.responses.sender;
                 let (raft_group, index) = (self.id, RaftIndex(reached));
                 out.events.push(Event::Replicated(Replicated {
                     raft_group,

@@ -8,8 +8,8 @@ use std::collections::BTreeMap;
 
 use raft::eraftpb::{Message, MessageType};
 
-use crate::ReplicaId;
 use crate::group::Group;
+use crate::{AwaitedFollowers, ReplicaId};
 
 /// The leader's record of responses in its term. Time is counted in ticks, so a leader that was
 /// paused itself does not blame the other members.
@@ -20,6 +20,9 @@ pub(crate) struct Responses {
     last: BTreeMap<ReplicaId, u64>,
     /// The tick of each member's recently repeated large probe.
     probed: BTreeMap<ReplicaId, u64>,
+    /// The member whose message is being handled.
+    pub sender: Option<ReplicaId>,
+    pub awaited: AwaitedFollowers,
 }
 
 impl Responses {

@@ -7,11 +7,23 @@ use runtime::Mutant;
 use crate::apply::Outbox;
 use crate::group::Group;
 use crate::group_memory::{is_held, is_marked};
-use crate::{FrameLog, StepError};
+use crate::{FrameLog, ReplicaId, StepError};
 
 impl Group {
     /// Handles a message from another replica.
     pub fn step<W: FrameLog>(
+        &mut self,
+        message: Message,
+        wal: &W,
+        out: &mut Outbox,
+    ) -> Result<Result<(), StepError>, WalError> {
+        self.responses.sender = Some(ReplicaId(message.from));
+        let handled = self.handle_message(message, wal, out);
+        self.responses.sender = None;
+        handled
+    }
+
+    fn handle_message<W: FrameLog>(
         &mut self,
         mut message: Message,
         wal: &W,

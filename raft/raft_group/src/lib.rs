@@ -11,6 +11,7 @@
 //! `docs/internals/raft.md` describes the components, their rules, and what replication requires.
 
 mod apply;
+mod awaited_followers;
 mod byte_reader;
 mod commit_loop;
 mod commit_notices;
@@ -61,6 +62,7 @@ pub use apply::{
     Accepted, Apply, CommitNeed, Committed, Leadership, LeadershipChange, MembershipChange,
     NoPeers, Replicated, SnapshotOffer, Transport,
 };
+pub use awaited_followers::AwaitedFollowers;
 pub use conf_change::{ConfChange, MemberChange};
 pub use dropped_tail::{HeldEntry, Holding};
 pub use error::{GroupError, ProposeError, RecoveryError, StateError, StepError, WindowFull};

@@ -113,6 +113,14 @@ impl Group {
         self.lag_limit.as_ref().and_then(|limit| limit.slowest).unwrap_or(u64::MAX)
     }
 
+    /// The slowest in-sync follower, if it is so near the bound that batches wait for it at times.
+    pub(crate) fn lagging_follower(&self) -> Option<ReplicaId> {
+        let limit = self.lag_limit.as_ref()?;
+        limit.committed.after(limit.slowest?).filter(|bytes| *bytes > limit.bytes_max / 2)?;
+        let matched = |replica: &ReplicaId| self.raft.prs().get(replica.0).map(|it| it.matched);
+        limit.in_sync.iter().copied().find(|it| *it != self.replica && matched(it) == limit.slowest)
+    }
+
     /// Accounts for new commits and acknowledgements; costs nothing unless a limit is set.
     pub(crate) fn update_lag(&mut self) {
         let leads_in = self.is_leader().then(|| self.term());

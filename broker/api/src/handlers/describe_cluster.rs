@@ -1,18 +1,19 @@
 //! DescribeCluster (key 60): the nodes and their endpoints on the client's listener (KIP-700,
-//! KIP-919, KIP-1073). It also carries the queries of [`protocol::health`] and [`clients`].
+//! KIP-919, KIP-1073). It also carries the queries of [`protocol::health`], [`clients`] and
+//! [`latency`].
 
 use context::Sharded;
 use metadata::{Broker, METADATA_GROUP, METADATA_SHARD, NodeId, node_of};
 use protocol::health::{Query, set_result};
 use protocol::messages::describe_cluster_response::DescribeClusterBroker;
 use protocol::messages::{BrokerId, DescribeClusterRequest, DescribeClusterResponse};
-use protocol::{ErrorCode, StrBytes, clients};
+use protocol::{ErrorCode, StrBytes, clients, latency};
 use runtime::task::compute;
 use server::Entrance;
 
-use crate::client_list;
 use crate::error_codes::KafkaCode;
-use crate::request_context::{Operation, RequestContext};
+use crate::request_context::{Denied, Operation, RequestContext};
+use crate::{client_list, latency_report};
 
 const BROKERS: i8 = 1;
 const CONTROLLERS: i8 = 2;
@@ -33,26 +34,9 @@ pub async fn handle(
             return reject(ErrorCode::UnsupportedEndpointType, message);
         }
     }
-    let result = match Query::of(&request) {
-        None => None,
-        Some(Query::Freshness) => Some(Vec::new()),
-        Some(Query::Report) => match ctx.cluster(Operation::Describe) {
-            Ok(cluster) => {
-                let report = cluster
-                    .shard()
-                    .on(METADATA_SHARD, |there| async move { there.cluster.health.collect().await })
-                    .await;
-                Some(compute(move || serde_json::to_vec(&report).expect("it has only lists")).await)
-            }
-            Err(denied) => return reject(denied.code(), denied.message().to_owned()),
-        },
-    };
-    let connections = match clients::requested(&request) {
-        None => None,
-        Some(from) => match ctx.cluster(Operation::Describe) {
-            Ok(cluster) => Some(client_list::page(cluster.shard(), from).await),
-            Err(denied) => return reject(denied.code(), denied.message().to_owned()),
-        },
+    let mut response = match run_queries(&ctx, &request).await {
+        Ok(response) => response,
+        Err(denied) => return reject(denied.code(), denied.message().to_owned()),
     };
     let view = ctx.metadata();
     let brokers = view.brokers().filter(|it| !it.node.fenced || request.include_fenced_brokers);
@@ -65,20 +49,46 @@ pub async fn handle(
             .with_is_fenced(node.fenced)
             .with_rack(rack.map(|rack| StrBytes::from_string(rack.to_owned())))
     });
-    let mut response = DescribeClusterResponse::default()
+    response = response
         .with_cluster_id(StrBytes::from_string(view.cluster_id().to_owned()))
         .with_controller_id(BrokerId(view.controller().0))
         .with_brokers(brokers.collect());
     if request.include_cluster_authorized_operations {
         response.cluster_authorized_operations = ctx.cluster_operations();
     }
-    if let Some(connections) = connections {
-        clients::set_page(&mut response, connections);
-    }
-    if let Some(result) = result {
-        set_result(&mut response, view.freshness(), &result);
-    }
     response
+}
+
+/// A response that has only the results of Millrace's own queries.
+async fn run_queries(
+    ctx: &RequestContext,
+    request: &DescribeClusterRequest,
+) -> Result<DescribeClusterResponse, Denied> {
+    let (mut response, cluster) =
+        (DescribeClusterResponse::default(), || ctx.cluster(Operation::Describe));
+    if let Some(query) = Query::of(request) {
+        let result = match query {
+            Query::Freshness => Vec::new(),
+            Query::Report => {
+                let report = cluster()?
+                    .shard()
+                    .on(METADATA_SHARD, |there| async move { there.cluster.health.collect().await })
+                    .await;
+                compute(move || serde_json::to_vec(&report).expect("it has only lists")).await
+            }
+        };
+        set_result(&mut response, ctx.metadata().freshness(), &result);
+    }
+    if let Some(from) = clients::requested(request) {
+        clients::set_page(&mut response, client_list::page(cluster()?.shard(), from).await);
+    }
+    if let Some(query) = latency::Query::of(request) {
+        latency::set_report(
+            &mut response,
+            latency_report::collect(cluster()?.shard(), query).await,
+        );
+    }
+    Ok(response)
 }
 
 /// The voters that this node knows, so that it responds without a majority too. As in Kafka, that

@@ -9,7 +9,8 @@ use context::Sharded;
 use futures_util::future::join_all;
 use metadata::PartitionId;
 use replica::{
-    AppendPart, AppendResponse, Origin, ReadLimits, ReadPart, ReplicaShard, RetryTracker,
+    AppendPart, AppendResponse, Origin, ProduceStopwatch, ReadLimits, ReadPart, ReplicaShard,
+    RetryTracker,
 };
 use runtime::shards::ShardId;
 use runtime::task::yield_if_slice_used;
@@ -82,13 +83,16 @@ impl RequestContext {
         origin: Origin,
         timeout: Option<Duration>,
     ) -> Vec<AppendResponse> {
+        let (stopwatch, here) =
+            (ProduceStopwatch::new(self.received, &parts), &self.shard.replicas.appender);
         if to == self.shard.id {
-            return self.shard.replicas.appender.append(parts, origin, timeout).await;
+            return stopwatch.stop(here, here.append(parts, origin, timeout).await);
         }
         let append = self.shard.on(to, move |there| async move {
-            there.replicas.appender.append(parts, origin, timeout).await
+            let there = &there.replicas.appender;
+            stopwatch.stop(there, there.append(parts, origin, timeout).await)
         });
-        append.await
+        stopwatch.stop(here, append.await)
     }
 
     /// Remembers rejected batches that their producers will retry.

@@ -12,7 +12,7 @@ use context::Sharded;
 use futures_util::future::join_all;
 use groups::TransactionVerifier;
 use metadata::{FormatVersion, PartitionId};
-use replica::{AppendPart, AppendResponse, Origin, TxnProducer, VerifyError};
+use replica::{AppendPart, AppendResponse, Origin, ProduceStopwatch, TxnProducer, VerifyError};
 
 use super::{Authorized, ByShard, RequestContext};
 use crate::shard::ApiShard;
@@ -47,10 +47,13 @@ impl RequestContext {
         };
         let calls = parts.into_iter().map(|(to, parts)| {
             let transaction = transaction.clone();
+            let stopwatch = ProduceStopwatch::new(self.received, &parts);
             let append = move |there: Rc<ApiShard>| async move {
                 let verify = async |partitions| transaction.verify(&there, partitions).await;
                 let writer = &there.replicas.transactions;
-                writer.append_verified(parts, origin, timeout, transaction.producer, verify).await
+                let append =
+                    writer.append_verified(parts, origin, timeout, transaction.producer, verify);
+                stopwatch.stop(&there.replicas.appender, append.await)
             };
             async move {
                 match to == self.shard.id {

@@ -3,7 +3,7 @@
 
 use super::redact;
 use crate::topic::kafka_id;
-use crate::{group, health};
+use crate::{group, health, latency};
 use anyhow::Result;
 use client::{Client, ConfigResource, Configs, Partitions};
 use serde_json::{Map, Value, json};
@@ -11,7 +11,7 @@ use serde_json::{Map, Value, json};
 type Collect = fn(&mut Client) -> Result<Value>;
 
 /// File names, and how to get their contents.
-pub const PARTS: [(&str, Collect); 9] = [
+pub const PARTS: [(&str, Collect); 10] = [
     ("nodes.json", nodes),
     ("node-configs.json", node_configs),
     ("topics.json", topics),
@@ -21,6 +21,7 @@ pub const PARTS: [(&str, Collect); 9] = [
     ("groups.json", groups),
     ("transactions.json", transactions),
     ("health.json", health::report),
+    ("latency.json", latency::report),
 ];
 
 fn nodes(client: &mut Client) -> Result<Value> {

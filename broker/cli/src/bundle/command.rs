@@ -5,13 +5,11 @@ use super::archive::Archive;
 use super::cluster_state::PARTS;
 use super::redact;
 use crate::connect::Connect;
-use crate::examples::examples;
 use crate::metrics::{self, MetricsFlags};
 use crate::output::{done, note};
 use crate::progress;
 use crate::secrets::KnownSecrets;
 use anyhow::{Context, Result};
-use clap::Subcommand;
 use client::Client;
 use indicatif::ProgressBar;
 use jiff::Timestamp;
@@ -25,15 +23,6 @@ use std::path::{Path, PathBuf};
 const LOG_BYTES_MAX: u64 = 32 * 1024 * 1024;
 const HOST_FILES: [&str; 4] =
     ["/proc/version", "/proc/loadavg", "/proc/meminfo", "/proc/diskstats"];
-
-#[derive(Debug, Subcommand)]
-pub enum Command {
-    /// Write the cluster's state, configuration and metrics to an archive, without secrets or records
-    #[command(after_help = examples!(
-        "millrace debug bundle --config server.properties --log millrace.log",
-    ))]
-    Bundle(Args),
-}
 
 #[derive(Debug, clap::Args)]
 pub struct Args {
@@ -85,11 +74,11 @@ impl Bundle {
     }
 }
 
-pub fn run(Command::Bundle(args): Command) -> Result<()> {
+pub fn run(args: &Args) -> Result<()> {
     let now = Timestamp::now();
     let default = || format!("millrace-bundle-{}.tar.gz", now.strftime("%Y%m%dT%H%M%SZ")).into();
     let (path, target) = (args.file.clone().unwrap_or_else(default), args.connect.target()?);
-    let files = local_files(&args)?;
+    let files = local_files(args)?;
     let file = OpenOptions::new().write(true).create_new(true).mode(0o600).open(&path);
     let file = file.with_context(|| format!("cannot create {}", path.display()))?;
     let mut bundle = Bundle {

@@ -6,4 +6,4 @@ mod cluster_state;
 mod command;
 mod redact;
 
-pub use command::{Command, run};
+pub use command::{Args, run};

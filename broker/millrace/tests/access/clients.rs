@@ -1,8 +1,8 @@
-//! `millrace cluster clients`.
+//! `millrace cluster clients` and `debug latency`, which ask each node.
 
 use std::collections::BTreeSet;
 
-use protocol::{ErrorCode, clients};
+use protocol::{ErrorCode, clients, latency};
 use security::{Operation, Resource};
 use serde_json::Value;
 
@@ -32,6 +32,17 @@ fn the_list_needs_describe_and_shows_a_client_with_its_errors() {
     let table = millrace(&site.node, "cluster clients", "").unwrap();
     assert!(table.contains("CLUSTER_AUTHORIZATION_FAILED in DescribeCluster"), "{table}");
     assert!(!table.contains('\x1b'));
+}
+
+#[test]
+fn the_flight_recorder_needs_describe() {
+    let mut site = Guarded::start(&[]);
+    let (mut guest, request) = (site.guest(), latency::Query::worst(1).request());
+    let denied = guest.call(2, &request);
+    assert_eq!(known(denied.error_code), ErrorCode::ClusterAuthorizationFailed);
+    assert_eq!(latency::report(&denied), None);
+    let right = [allow(Operation::Describe, Resource::CLUSTER)];
+    assert!(latency::report(&site.with(&right, || guest.call(2, &request))).is_some());
 }
 
 #[test]

@@ -1,4 +1,4 @@
-//! `millrace top`, `perf` and `debug bundle`.
+//! `millrace top`, `perf` and `debug`.
 
 use std::io::{self, Read, Write};
 use std::net::{TcpListener, TcpStream};
@@ -123,7 +123,19 @@ fn a_bundle_has_the_state_of_the_cluster_and_no_secret() {
     for part in ["12345678", "node.id=1", "started", "millrace_connections", "\"healthy\""] {
         assert!(content.contains(part), "{part}");
     }
-    assert!(!content.contains("hush"));
+    assert!(content.contains("drive_waits") && !content.contains("hush"));
+}
+
+#[test]
+fn debug_latency_takes_a_period_and_rejects_what_does_not_exist() {
+    Shell::start(&[]).transcript(&[
+        "seq 5 | millrace produce t => 5 records",
+        "millrace debug latency --topic t => Sum of all pauses",
+        "millrace debug latency --since 2h --until 1h => Slowest records: none",
+        "millrace debug latency --until 1h !> --until is before --since",
+        "millrace debug latency --topic nowhere !> nowhere",
+        "millrace debug latency --node 77 !> not a live broker",
+    ]);
 }
 
 #[test]

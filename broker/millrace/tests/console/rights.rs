@@ -67,7 +67,7 @@ const CHANGES: [&str; 7] = [
 fn a_user_without_rights_can_neither_read_nor_change_the_cluster() {
     let site = Operators::start(&[]);
     let reads = "configs configs/1 links links/l drives drives/1 backups connectors connectors/c \
-                 transactions/t clients clients/1:0";
+                 transactions/t clients clients/1:0 latency latency/0";
     let reads = reads.split(' ').map(|route| format!("GET /api/{route}"));
     for request in reads.chain(CHANGES.map(str::to_owned)) {
         assert_eq!(site.bob.send(&request, "{}").status, 403, "{request}");

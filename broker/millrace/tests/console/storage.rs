@@ -58,7 +58,7 @@ fn pages_show_the_other_nodes_while_one_is_down() {
     assert_eq!(console.get("clients/4:0")["clients"], json!([]));
 
     cluster.kill(2);
-    for route in ["drives", "backups", "transactions", "clients"] {
+    for route in ["drives", "backups", "transactions", "clients", "latency"] {
         eventually(route, || {
             (column(&console.get(route)["failures"], "node") == json!([3])).then_some(())
         });

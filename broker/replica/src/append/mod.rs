@@ -5,6 +5,7 @@ pub(crate) mod check;
 pub(crate) mod large_batch;
 mod queue;
 mod rules;
+pub(crate) mod stopwatch;
 #[cfg(test)]
 mod tests;
 pub(crate) mod validation;

@@ -12,6 +12,7 @@ use futures_util::future::join;
 use local_store::log::SegmentPosition;
 use raft_group::{Durability, EntryKind, ProposeError, StoredPayload, WindowTicket};
 use runtime::fs::AlignedBuf;
+use runtime::recorder::Timer;
 use runtime::time::{Instant, timeout};
 
 use crate::extents::buffer::ExtentBuffer;
@@ -175,7 +176,10 @@ impl Writer<'_> {
         let (detour, is_abandoned) = (&self.queues.state.detour, Cell::new(false));
         let mut write = pin!(self.write_extent(front, &is_abandoned));
         let writes = self.queues.writes_of(self.partition);
-        if let Some(is_proposed) = writes.unless_stalled(WRITE_WAIT_MAX, write.as_mut()).await {
+        let timer = Timer::drive("extent write");
+        let written = writes.unless_stalled(WRITE_WAIT_MAX, write.as_mut()).await;
+        timer.stop(0);
+        if let Some(is_proposed) = written {
             return is_proposed;
         }
         if !self.has_peers() {

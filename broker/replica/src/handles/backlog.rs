@@ -11,6 +11,7 @@ use std::rc::Rc;
 use context::ShardContext;
 use local_store::log::{Log, LogError};
 use raft_group::{RaftGroupId, RaftIndex};
+use runtime::recorder::Timer;
 use runtime::sync::Notify;
 use runtime::time;
 
@@ -149,7 +150,9 @@ impl Backlog {
     /// Waits until a flush has made room.
     pub async fn room(&self) {
         self.wake.notify_one();
+        let timer = Timer::drive("waiting for a flush");
         self.room.notified().await;
+        timer.stop(0);
     }
 
     /// Wakes the appends that wait for room, because a full disk will not make any.

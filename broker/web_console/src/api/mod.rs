@@ -7,6 +7,7 @@ pub mod configs;
 pub mod connectors;
 pub mod drives;
 pub mod groups;
+pub mod latency;
 pub mod links;
 mod nodes;
 pub mod overview;

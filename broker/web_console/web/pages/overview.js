@@ -21,7 +21,7 @@ export function overviewPage(view) {
   const [status, problems, summary, heat] = [h('span'), h('div', 'stack'), figures(), heatMap()];
   const charts = [
     chart('Throughput', [{ label: 'In', value: (point) => point.bytesIn }, { label: 'Out', value: (point) => point.bytesOut }], byteRate, 1000),
-    chart('Produce latency', [{ label: 'p50', value: (point) => point.produceP50Us }, { label: 'p99', value: (point) => point.produceP99Us }], latency, 1000),
+    chart('Produce latency', [{ label: 'p50', value: (point) => point.produceP50Us }, { label: 'p99', value: (point) => point.produceP99Us }], latency, 1000, { route: 'overview/latency', label: 'Why slow?' }),
     chart('Requests', [{ label: 'All APIs', value: (point) => point.requests }], perSecond, 10),
   ];
   const nodes = nodeTable();

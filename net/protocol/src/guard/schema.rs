@@ -10,14 +10,15 @@
 use super::requests::REQUESTS;
 
 /// Requests with a tagged field of Millrace's own ([`crate::balancing`], [`crate::clients`],
-/// [`crate::health`], [`crate::log_dirs`], [`crate::recovery`]). They take precedence over Kafka's.
+/// [`crate::health`], [`crate::latency`], [`crate::log_dirs`], [`crate::recovery`]). They take
+/// precedence over Kafka's.
 const EXTENDED: &[(i16, i16, i16, &str)] = &[
     (35, 2, 5, "?<80;c<4;4>{}>{10000:1}"),
     (43, 2, 2, "1?<80;c<4;4>{}>4{10000:1<4;4>}"),
     (45, 0, 0, "4<80;c<56;4?<4;4>{}>{}>{10000:<2;2>}"),
     (45, 1, 1, "4b<80;c<56;4?<4;4>{}>{}>{10000:<2;2>}"),
     (46, 0, 0, "4?<80;c<4;4>{}>{10000:1}"),
-    (60, 2, 2, "b1b{10000:1,10001:8}"),
+    (60, 2, 2, "b1b{10000:1,10001:8,10002:88U2}"),
 ];
 
 /// The fields of a request in the guard's notation, for tests that build bodies of every API.

@@ -400,9 +400,10 @@ impl Executor {
         fence(Ordering::SeqCst);
         if self.remote.woken.is_empty() && !self.has_ready() && self.shared_streams.prepare_sleep()
         {
-            reactor.wait(self.timers.next_ns().saturating_sub(now).clamp(1, SLEEP_MAX_NS));
+            let timeout_ns = self.timers.next_ns().saturating_sub(now).clamp(1, SLEEP_MAX_NS);
+            reactor.wait(timeout_ns);
             let woke = now_ns();
-            self.stalls.borrow_mut().resume(woke);
+            self.stalls.borrow_mut().resume(woke, timeout_ns);
             self.realtime.parked(now, woke);
         }
         self.remote.parked.store(false, Ordering::Relaxed);

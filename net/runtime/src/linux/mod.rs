@@ -45,5 +45,6 @@ mod shard;
 mod shared_streams;
 mod stall_detector;
 mod syscalls;
+mod thread_usage;
 mod timers;
 mod watch;

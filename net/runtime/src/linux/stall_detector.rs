@@ -1,8 +1,8 @@
-//! Counts and logs the stretches in which a shard runs one task for longer than [`STALL_MIN`].
+//! Finds the pauses of a shard for the flight recorder, and counts and logs those that are stalls.
 //!
-//! A stall is measured on the monotonic clock, so it includes the time for which the host ran
-//! something else. The log line also has the thread's CPU time, which tells the two apart. That
-//! clock needs a system call, so it is read only once per [`CPU_SAMPLE_INTERVAL_NS`] of work.
+//! A pause is a long stretch without a task switch, or a late wake-up. Its causes follow from the
+//! kernel's counters before and after it. Those take system calls, so the values before it are from
+//! the last wake-up, or from at most [`SAMPLE_INTERVAL_NS`] of work ago.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -10,9 +10,19 @@ use std::time::Duration;
 
 use limiter::LogLimiter;
 
+use super::thread_usage::{RunQueueClock, Usage};
 use crate::load::{Load, STALL_MIN};
+use crate::recorder::{self, Cause, Event, EventKind, Span, Times, last_stop};
 
-const CPU_SAMPLE_INTERVAL_NS: u64 = 2_000_000;
+/// The default time slice.
+const PAUSE_NS_MIN: u64 = 500_000;
+const SAMPLE_INTERVAL_NS: u64 = 2_000_000;
+/// A shorter sleep is not examined, so that a busy shard does not pay for that with each request.
+const EXAMINED_SLEEP_NS_MIN: u64 = 2_000_000;
+/// epoll may round a timeout up by this much.
+const TIMER_ROUNDING_NS: u64 = 1_000_000;
+/// It may also add this fraction of the timeout.
+const TIMER_SLACK_DIVISOR: u64 = 1_000;
 /// Within this time after a logged stall, only one of more than twice its length is logged.
 const LOG_INTERVAL_NS: u64 = 10_000_000_000;
 /// A stall of this length is a warning even if the host caused it. Shorter ones are common on
@@ -23,66 +33,133 @@ pub(super) struct StallDetector {
     load: Arc<Load>,
     /// When the current stretch began.
     since_ns: u64,
-    /// The thread's CPU time at the last sample, and the length of the stretches since then.
-    cpu_sample_ns: u64,
+    /// The counters at that time. The CPU time is extrapolated.
+    usage: Usage,
+    /// The length of the stretches since the last sample.
     unsampled_ns: u64,
+    run_queue: RunQueueClock,
     limiter: StallLog,
 }
 
 impl StallDetector {
     pub fn new(load: Arc<Load>) -> StallDetector {
-        let limiter = StallLog::default();
-        StallDetector { load, since_ns: u64::MAX, cpu_sample_ns: 0, unsampled_ns: 0, limiter }
-    }
-
-    /// Begins a stretch after a sleep.
-    pub fn resume(&mut self, now_ns: u64) {
-        self.since_ns = now_ns;
-    }
-
-    /// Begins a stretch after a round of polling that found nothing. The CPU clock is read early
-    /// here, so that the request which ends the polling does not wait for that system call.
-    pub fn spun_until(&mut self, now_ns: u64) {
-        self.unsampled_ns += now_ns.saturating_sub(std::mem::replace(&mut self.since_ns, now_ns));
-        if self.unsampled_ns >= CPU_SAMPLE_INTERVAL_NS / 2 {
-            (self.cpu_sample_ns, self.unsampled_ns) = (self.load.cpu_ns(), 0);
+        StallDetector {
+            load,
+            since_ns: u64::MAX,
+            usage: Usage::default(),
+            unsampled_ns: SAMPLE_INTERVAL_NS,
+            run_queue: RunQueueClock::of_this_thread(),
+            limiter: StallLog::default(),
         }
+    }
+
+    /// Begins a stretch after a sleep that was to last at most `timeout_ns`.
+    pub fn resume(&mut self, now_ns: u64, timeout_ns: u64) {
+        let slept_ns = now_ns.saturating_sub(std::mem::replace(&mut self.since_ns, now_ns));
+        // Otherwise this sleep would look like one on a lock in the next pause.
+        let before = std::mem::replace(&mut self.usage, Usage::read());
+        self.usage.queued_ns = before.queued_ns;
+        if !self.usage.has_switched(&before) {
+            self.usage.cpu_ns = before.cpu_ns + slept_ns;
+        }
+        if slept_ns >= EXAMINED_SLEEP_NS_MIN {
+            self.examine_sleep(Span::from_nanos(now_ns - slept_ns, now_ns), timeout_ns, &before);
+        }
+    }
+
+    /// Records the part of a sleep in which the shard could not have woken.
+    fn examine_sleep(&mut self, sleep: Span, timeout_ns: u64, before: &Usage) {
+        self.usage.queued_ns = self.run_queue.read_ns();
+        let queued_ns = self.usage.queued_ns.saturating_sub(before.queued_ns);
+        let (slept_ns, stopped_ns) =
+            (sleep.duration().as_nanos() as u64, stopped(sleep).as_nanos() as u64);
+        let late_ns = slept_ns
+            .saturating_sub(timeout_ns + timeout_ns / TIMER_SLACK_DIVISOR + TIMER_ROUNDING_NS);
+        let paused_ns = queued_ns.max(stopped_ns).max(late_ns).min(slept_ns);
+        if paused_ns >= PAUSE_NS_MIN {
+            let paused = Duration::from_nanos(paused_ns);
+            let claims = [
+                (Cause::OtherThreads, queued_ns),
+                (Cause::Stopped, stopped_ns),
+                (Cause::Cpu, self.usage.cpu_ns.saturating_sub(before.cpu_ns)),
+                (Cause::Host, u64::MAX),
+            ];
+            record(
+                "waking up",
+                Span { start: sleep.end - paused, ..sleep },
+                Times::divide(paused, claims),
+            );
+        }
+    }
+
+    /// Ends a round of polling that found nothing. The sample is taken early here, so that the
+    /// request which ends the polling does not wait for it.
+    pub fn spun_until(&mut self, now_ns: u64) {
+        self.advance(now_ns, "polling", SAMPLE_INTERVAL_NS / 2);
     }
 
     /// Ends the stretch in which `activity` ran, and begins the next.
     pub fn end_stretch(&mut self, now_ns: u64, activity: &'static str) {
-        let held_ns = now_ns.saturating_sub(std::mem::replace(&mut self.since_ns, now_ns));
-        if self.unsampled_ns + held_ns < CPU_SAMPLE_INTERVAL_NS {
-            self.unsampled_ns += held_ns;
-            return;
-        }
-        let before_ns = self.cpu_sample_ns + std::mem::take(&mut self.unsampled_ns);
-        self.cpu_sample_ns = self.load.cpu_ns();
-        if Duration::from_nanos(held_ns) > STALL_MIN {
-            let cpu_ns = self.cpu_sample_ns.saturating_sub(before_ns).min(held_ns);
-            self.report(now_ns, held_ns, Duration::from_nanos(cpu_ns), activity);
+        if let Some(pause) = self.advance(now_ns, activity, SAMPLE_INTERVAL_NS)
+            && pause.span.duration() > STALL_MIN
+        {
+            self.report(&pause);
         }
     }
 
+    /// Returns the stretch that ends now, if it was a pause.
+    #[inline]
+    fn advance(&mut self, now_ns: u64, activity: &'static str, interval_ns: u64) -> Option<Event> {
+        let held_ns = now_ns.saturating_sub(std::mem::replace(&mut self.since_ns, now_ns));
+        self.unsampled_ns += held_ns;
+        if held_ns < PAUSE_NS_MIN && self.unsampled_ns < interval_ns {
+            self.usage.cpu_ns += held_ns;
+            return None;
+        }
+        self.sample(Span::from_nanos(now_ns - held_ns, now_ns), activity)
+    }
+
     #[cold]
-    fn report(&mut self, now_ns: u64, held_ns: u64, cpu: Duration, activity: &str) {
+    fn sample(&mut self, stretch: Span, activity: &'static str) -> Option<Event> {
+        let cpu_ns = self.load.cpu_ns();
+        let before = std::mem::replace(&mut self.usage, Usage::read());
+        (self.usage.cpu_ns, self.usage.queued_ns) = (cpu_ns, self.run_queue.read_ns());
+        self.unsampled_ns = 0;
+        let held =
+            Some(stretch.duration()).filter(|it| *it >= Duration::from_nanos(PAUSE_NS_MIN))?;
+        Some(record(activity, stretch, self.usage.explain(&before, held, stopped(stretch))))
+    }
+
+    #[cold]
+    fn report(&mut self, pause: &Event) {
+        let (held, now_ns) = (pause.span.duration(), pause.span.end.as_nanos());
+        let held_ns = held.as_nanos() as u64;
         self.load.stalls.fetch_add(1, Ordering::Relaxed);
         self.load.stalled_ns.fetch_add(held_ns, Ordering::Relaxed);
-        let held = Duration::from_nanos(held_ns);
+        let cpu = Duration::from_nanos(pause.times[Cause::Cpu] + pause.times[Cause::PageFaults]);
         let (held_ms, cpu_ms) = (held.as_millis() as u64, cpu.as_millis() as u64);
-        let (thread, activity) = (std::thread::current(), short_name(activity));
-        let shard = thread.name().unwrap_or_default();
+        let (thread, activity) = (std::thread::current(), pause.name());
+        let (shard, cause) = (thread.name().unwrap_or_default(), pause.times.main_cause().name());
         let is_notable = held >= WARNING_MIN || cpu >= STALL_MIN;
         match is_notable.then(|| self.limiter.admit(now_ns, held_ns)).flatten() {
             None => tracing::debug!(
-                target: "runtime::stalls", shard, activity, held_ms, cpu_ms, "shard stalled"
+                target: "runtime::stalls", shard, activity, held_ms, cpu_ms, cause, "shard stalled"
             ),
             Some(suppressed) => tracing::warn!(
-                target: "runtime::stalls", shard, activity, held_ms, cpu_ms, suppressed,
+                target: "runtime::stalls", shard, activity, held_ms, cpu_ms, cause, suppressed,
                 "shard stalled"
             ),
         }
     }
+}
+
+fn record(activity: &'static str, span: Span, times: Times) -> Event {
+    recorder::record(Event { kind: EventKind::Pause, activity, span, bytes: 0, times })
+}
+
+/// For how much of `span`, which ends now, the process was stopped.
+fn stopped(span: Span) -> Duration {
+    last_stop(span.end.as_nanos()).overlap(span)
 }
 
 /// Rate-limits the log of stalls, without letting a short stall hide a much longer one.
@@ -103,20 +180,6 @@ impl StallLog {
     }
 }
 
-/// The type name of a future without its type arguments and closure markers.
-fn short_name(name: &str) -> String {
-    let mut depth = 0usize;
-    let is_kept = |c: &char| {
-        let was_outside = depth == 0;
-        depth = (depth + usize::from(*c == '<')).saturating_sub(usize::from(*c == '>'));
-        was_outside && depth == 0
-    };
-    let short: String = name.chars().filter(is_kept).collect();
-    let short = short.replace("::{{closure}}", "").replace("::::", "::");
-    // The name of a trait method begins with its type, in angle brackets.
-    if short.starts_with("::") { name.replace("::{{closure}}", "") } else { short }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -128,12 +191,5 @@ mod tests {
         assert_eq!([limiter.admit(2, 20), limiter.admit(3, 40)], [None, None]);
         assert_eq!(limiter.admit(4, 41), Some(2));
         assert_eq!(limiter.admit(4 + LOG_INTERVAL_NS, 11), Some(0));
-    }
-
-    #[test]
-    fn a_task_is_named_after_its_function() {
-        let name = "server::Connection<api::Service, a::B<c::D>>::serve::{{closure}}";
-        assert_eq!(short_name(name), "server::Connection::serve");
-        assert_eq!(short_name("Metadata"), "Metadata");
     }
 }

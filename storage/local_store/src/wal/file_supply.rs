@@ -11,6 +11,7 @@ use std::rc::{Rc, Weak};
 use std::time::Duration;
 
 use runtime::fs::{self, DirectFile, File, OpenOptions};
+use runtime::recorder::Timer;
 use runtime::sync::Notify;
 use runtime::task;
 
@@ -84,13 +85,14 @@ impl Wal {
     /// doing so. Waits while the disk is full: the frames for this file are not acknowledged yet,
     /// so nothing is lost.
     pub(super) async fn file_for(&self, number: u64) -> Result<WalFile, WalError> {
-        let mut waited = false;
+        let mut wait = None::<Timer>;
         loop {
             if let Some(file) = self.state.borrow().pool.get(number) {
+                wait.map(|wait| wait.stop(0));
                 return Ok(file.clone());
             }
-            if !waited {
-                waited = true;
+            if wait.is_none() {
+                wait = Some(Timer::drive("waiting for a WAL file"));
                 self.state.borrow_mut().stats.file_waits += 1;
             }
             if self.supply.preparing.get() {
@@ -166,7 +168,10 @@ impl Wal {
         let Some(file) = self.state.borrow_mut().pool.next_surplus() else { return false };
         let options = OpenOptions { write: true, ..OpenOptions::default() };
         let truncate = async { File::open(&file.path, &options).await?.free_step().await };
-        match truncate.await {
+        let timer = Timer::background("truncating a WAL file");
+        let truncated = truncate.await;
+        timer.stop(0);
+        match truncated {
             Ok(left) if left > 0 => self.state.borrow_mut().pool.keep_rest(file.path, left),
             _ => self.state.borrow_mut().pool.schedule_deletion(file),
         }
@@ -176,7 +181,9 @@ impl Wal {
     /// A new file of zeroes, under a temporary name.
     async fn create_file(&self, bytes: u64) -> Result<WalFile, WalError> {
         let path = self.dir.join(UNFINISHED_FILE);
+        let timer = Timer::background("zeroing a WAL file");
         self.prepare_new_file(&path, bytes).await?;
+        timer.stop(bytes);
         match DirectFile::open(&path, bytes, self.options.backend).await {
             Ok(file) => Ok(WalFile::open(path, file)),
             Err(error) => {

@@ -14,8 +14,8 @@ use std::time::Duration;
 
 use runtime::Mutant;
 use runtime::fs::{self, DirectFile};
+use runtime::recorder::Timer;
 use runtime::task;
-use runtime::time::Instant;
 
 use super::file_pool::{FilePool, WalFile, file_path};
 use super::file_supply::FileSupply;
@@ -258,7 +258,7 @@ impl Wal {
         }
         let (begin, end, bytes) = (chunk.begin, chunk.end(), chunk.bytes());
         let (offset, buffers) = (begin.offset, chunk.into_buffers());
-        let began = Instant::now();
+        let timer = Timer::drive("WAL write");
         let written = match load {
             _ if Mutant::WalWriteNotAwaited.is_on() => {
                 let write = async move { handle.write_durable(offset, buffers).await };
@@ -268,7 +268,7 @@ impl Wal {
             ShardLoad::Idle => handle.write_durable_alone(offset, buffers).await,
             ShardLoad::Busy => handle.write_durable(offset, buffers).await,
         };
-        let took = began.elapsed();
+        let took = timer.stop(bytes);
         self.longest_write.update(|longest| longest.max(took));
         if let Some(observer) = self.write_observer.get() {
             observer(took);

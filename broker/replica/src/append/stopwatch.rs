@@ -1,0 +1,74 @@
+//! Reports slow produces to the flight recorder, with what each has waited for.
+//!
+//! Lives on: the shard that owns the partitions, and also the connection's if that is another.
+
+use config::Durability;
+use metadata::{PartitionId, node_of};
+use runtime::recorder::{self, Awaited, Produce, Span};
+use runtime::time::Instant;
+
+use crate::acks::append_part::{AppendPart, AppendResponse, Appended};
+use crate::acks::replica_acks::ReplicaAcks;
+use crate::append::appender::Appender;
+use crate::handles::backlog::SMALL_BATCH_BYTES_MAX;
+
+/// Times the parts of a request that go to one shard.
+#[derive(Clone, Copy)]
+pub struct ProduceStopwatch {
+    received: Instant,
+    slot: u32,
+    partition: PartitionId,
+    /// Anything but one small batch may wait for the drive, whatever the topic's durability.
+    is_small: bool,
+}
+
+impl ProduceStopwatch {
+    /// Panics if there are no `parts`.
+    pub fn new(received: Instant, parts: &[AppendPart]) -> ProduceStopwatch {
+        let AppendPart { slot, partition, records, .. } = &parts[0];
+        let is_small = parts.len() == 1 && records.len() <= SMALL_BATCH_BYTES_MAX;
+        ProduceStopwatch { received, slot: *slot, partition: *partition, is_small }
+    }
+
+    /// Records the request on the shard of `appender` if it was slow. Passes `responses` through.
+    #[inline]
+    pub fn stop(&self, appender: &Appender, responses: Vec<AppendResponse>) -> Vec<AppendResponse> {
+        if let Some(span) = recorder::slow_span(self.received) {
+            self.record(appender, span, &responses);
+        }
+        responses
+    }
+
+    fn record(&self, appender: &Appender, span: Span, responses: &[AppendResponse]) {
+        let response = responses.iter().find(|(slot, _)| *slot == self.slot);
+        let appended = response.and_then(|(_, result)| result.as_ref().ok());
+        recorder::record_produce(Produce {
+            topic: self.partition.topic.0,
+            partition: self.partition.index,
+            offset: appended.map(|it| it.base_offset.0),
+            received: self.received,
+            span,
+            awaited: self.awaited(appender, appended),
+        });
+    }
+
+    fn awaited(&self, appender: &Appender, appended: Option<&Appended>) -> Awaited {
+        let Some(partition) = appender.partitions.get(self.partition) else {
+            return Awaited::OtherShard;
+        };
+        let state = partition.state.borrow();
+        let followers = appender.raft.awaited_followers(state.group());
+        let follower = appended.and_then(|it| match it.proposal.replica_acks {
+            None => followers.committed,
+            Some((_, ReplicaAcks::Held, _)) => followers.staged,
+            Some((_, ReplicaAcks::Durable(_), _)) => followers.replicated,
+        });
+        match follower.and_then(node_of) {
+            Some(node) => Awaited::Follower(node.0),
+            None if self.is_small && state.config().durability == Durability::Memory => {
+                Awaited::Nothing
+            }
+            None => Awaited::Drive,
+        }
+    }
+}
