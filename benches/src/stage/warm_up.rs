@@ -15,8 +15,8 @@ use crate::systems::{Cluster, Durability, System};
 const NATIVE_SECONDS: f64 = 1.0;
 /// The topics of a warm-up can be removed after each slice, to bound the disk space.
 const SLICE_SECONDS: f64 = 20.0;
-/// A node may free memory and WAL files for some seconds after a load. A hypervisor then reclaims
-/// that memory, and stalls the disk meanwhile.
+/// For some seconds after a load a node frees WAL files, and release 0.4 also memory. Either can
+/// stall the disk.
 const REST: Duration = Duration::from_secs(8);
 const REMOVAL_TIMEOUT: Duration = Duration::from_secs(1_800);
 

@@ -188,7 +188,7 @@ shard_metrics! {
         telemetry_points_dropped,
         /// Times that a request waited for the memory of unsent responses.
         response_memory_waits,
-        /// Times that memory was returned to the system, after a burst or at the budget.
+        /// Times that memory was returned to the system, near the budget or after ten idle minutes.
         memory_releases,
         /// Bytes that entered the tail caches.
         tail_cache_added_bytes,

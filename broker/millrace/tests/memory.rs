@@ -75,6 +75,27 @@ fn consumers_that_never_read_neither_exceed_the_budget_nor_block_others() {
 }
 
 #[test]
+fn a_node_with_the_latency_tuning_caches_batches_of_any_size_in_memory_that_it_has_touched() {
+    const SENT_BYTES: usize = 64 << 20;
+    let data = tempfile::tempdir().unwrap();
+    let settings = [
+        "millrace.tuning=latency",
+        "millrace.shards.spin.us=0",
+        "millrace.memory.bytes=8589934592",
+    ];
+    let node = Node::start(data.path(), 1, &settings);
+    create(&node, "t", 1, &[("millrace.durability", "memory"), ("retention.ms", "-1")]);
+    let (mut connection, before_kib) = (node.connect(), memory_peak_kib(&node));
+    for records in [batch(32_000, None), batch(900_000, None)] {
+        for _ in 0..SENT_BYTES / 2 / records.len() {
+            assert_eq!(produce(&mut connection, "t", [0], &records), [0]);
+        }
+    }
+    let grown_kib = memory_peak_kib(&node).saturating_sub(before_kib);
+    assert!(grown_kib << 10 < SENT_BYTES as u64 / 4, "{grown_kib} KiB were new");
+}
+
+#[test]
 fn a_node_above_its_partition_limit_serves_its_data_and_creates_only_internal_topics() {
     let data = tempfile::tempdir().unwrap();
     let node = Node::start(data.path(), 1, &[&format!("{LIMIT}=10")]);

@@ -5,7 +5,7 @@
 //! a sixth of a saturated shard's CPU time. A cached block is also likely to be in the CPU's cache.
 //!
 //! Every block is the system allocator's, so any thread may free it, with or without a cache, and
-//! [`crate::memory`] can return its pages once [`release_cache`] has run.
+//! [`crate::memory`] can return its pages once the cache is released.
 //!
 //! Invariants: a small block always has the size of its class; a cached block is in the list of its
 //! class on one thread, and its first word points to the next.
@@ -43,8 +43,14 @@ pub fn enable_cache(bytes_max: usize) {
 }
 
 /// Passes this thread's free blocks to the system allocator.
-pub fn release_cache() {
-    CACHE.with(|cache| cache.shrink_to(0));
+#[cfg(not(simulation))]
+pub(crate) async fn release_cache() {
+    /// A few hundred of the smallest blocks.
+    const STEP_BYTES: usize = 8 << 10;
+    for kept in (0..CACHE.with(|cache| cache.bytes.get())).step_by(STEP_BYTES).rev() {
+        CACHE.with(|cache| cache.shrink_to(kept));
+        crate::task::yield_if_slice_used().await;
+    }
 }
 
 struct DisableAtExit;
@@ -291,7 +297,7 @@ mod tests {
         drop(foreign);
         assert_eq!(cached_bytes(), 104);
         assert_eq!(Block::zeroed(104, 16).start, start);
-        release_cache();
+        CACHE.with(|cache| cache.shrink_to(0));
         assert_eq!(cached_bytes(), 0);
     }
 

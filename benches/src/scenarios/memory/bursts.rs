@@ -1,6 +1,4 @@
-//! Whether memory returns after bursts of small batches to many topics in turn.
-
-use std::time::Duration;
+//! The memory that a node keeps after bursts of small batches to many topics in turn.
 
 use anyhow::Result;
 
@@ -14,8 +12,6 @@ use crate::systems::{Cluster, Durability, Place};
 
 const BURST_NS: u64 = 400_000_000;
 const CONNECTIONS: usize = 4;
-/// A node takes a burst to have ended after 5 s.
-const IDLE_TIME: Duration = Duration::from_secs(8);
 
 pub fn run(place: &Place, settings: &Settings) -> Result<Vec<Sample>> {
     settings.sizes(&[4], &[4, 40]).iter().map(|&topics| measure(place, settings, topics)).collect()
@@ -38,7 +34,6 @@ fn measure(place: &Place, settings: &Settings, topics: i32) -> Result<Sample> {
         }
         engine.run(&mut Recorder::new(window), settings.nap, || (), || ())?;
     }
-    std::thread::sleep(IDLE_TIME);
     sample.set("resident, peak", host::peak_mib(&cluster.pids()));
     sample.set("resident", host::resident_mib(&cluster.pids()));
     sample.set("broker CPU time", cpu_seconds(&cluster.pids()));

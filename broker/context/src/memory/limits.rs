@@ -124,13 +124,23 @@ impl MemoryBudget {
     }
 
     /// The size to which a flush shrinks a shard's tail caches. By default that is the share, less
-    /// the room for unflushed batches, which on a follower may exceed their limit.
+    /// the room for unflushed batches, which on a follower may exceed their limit. With the latency
+    /// tuning the caches stay within the memory that was touched.
     pub fn flushed_cache_bytes_max(&self, config: &NodeConfig) -> usize {
         let half = config.tail_cache_bytes / 2;
-        match config.values.set_value("millrace.tail.cache.bytes") {
-            Some(_) => half,
-            None => self.shard_bytes(MemoryShare::TailCache).saturating_sub(3 * half).max(half),
+        match config.is_tuned_for_latency
+            || config.values.set_value("millrace.tail.cache.bytes").is_some()
+        {
+            true => half,
+            false => self.shard_bytes(MemoryShare::TailCache).saturating_sub(3 * half).max(half),
         }
+    }
+
+    /// The size of the cache whose memory a shard touches before the node is ready.
+    pub fn touched_cache_bytes(&self, config: &NodeConfig) -> usize {
+        // It is touched twice: in slabs and on the heap.
+        let fitting = config.tail_cache_bytes.min(self.per_shard_bytes() / 4);
+        if config.is_tuned_for_latency { fitting } else { 0 }
     }
 
     /// The largest request that is decoded into structures, which take up to eight times its size.
@@ -250,6 +260,7 @@ mod tests {
         };
         assert_eq!(sizes_mib("millrace.memory.bytes=268435456"), (8, 4));
         assert_eq!(sizes_mib("millrace.memory.bytes=17179869184"), (128, 954));
+        assert_eq!(sizes_mib("millrace.tuning=latency"), (128, 64));
         assert_eq!(sizes_mib("millrace.tail.cache.bytes=4194304"), (4, 2));
     }
 

@@ -158,6 +158,7 @@ async fn run_shard(boot: &Boot, router: &Rc<Router>, extras: Extras) -> Result<(
     let (raft_groups, logs, took) = (found.groups.len(), start.carried.len(), began.elapsed());
     tracing::info!(shard = id.0, raft_groups, logs, ?took, "recovered the checkpoint and the WAL");
     let hosted = boot.exchange(found).await?;
+    runtime::memory::touch(boot.node.memory.touched_cache_bytes(&boot.node.config)).await;
     let wal_options = data.space.fit_wal(replica::wal_options(&boot.node.config));
     let wal = Wal::start(start.reader, wal_options).await?;
     if let Some(mirror) = &start.mirror {

@@ -1,4 +1,4 @@
-//! Returns memory to the system after a burst, and when resident memory reaches the budget.
+//! Returns memory to the system near the budget, and after a long time with next to no traffic.
 //!
 //! One task, on shard 0. The limits of the layers keep the bytes in use within the budget; this
 //! task deals with what they do not count: free slabs, the allocator's free pages, and buffers that
@@ -12,8 +12,8 @@ use api::PoolMonitor;
 use context::memory::{CONNECTION_BYTES, PARTITION_BYTES, PRODUCER_STATE_BYTES};
 use context::{LogRateLimiter, MemoryShare, NodeContext, ShardMetrics, Sharded};
 use futures_util::future::join_all;
-use runtime::fs::{release_all_free_slabs, release_free_slabs_slowly};
 use runtime::memory::{resident_bytes, trim_heap};
+use runtime::recorder::Timer;
 use runtime::task::Class;
 use runtime::time::{Instant, sleep};
 
@@ -21,11 +21,12 @@ use super::shard::Shard;
 
 const BUSY_INTERVAL: Duration = Duration::from_millis(200);
 const IDLE_INTERVAL: Duration = Duration::from_secs(1);
-/// A lower rate of work is no burst, in bytes per second.
-const BURST_RATE_MIN: u64 = 256 << 10;
-/// A burst has ended when the rate has stayed below this fraction of its peak for [`QUIET_TIME`].
-const QUIET_DIVISOR: u64 = 16;
-const QUIET_TIME: Duration = Duration::from_secs(5);
+/// After this much work between two checks, the next one comes sooner.
+const BUSY_BYTES_MIN: u64 = 64 << 10;
+/// A node is idle if it does less than [`IDLE_BYTES_MAX`] of work in this time: some twenty small
+/// records per second. The simulator's runs are short.
+const IDLE_TIME: Duration = Duration::from_secs(if cfg!(simulation) { 5 } else { 600 });
+const IDLE_BYTES_MAX: u64 = IDLE_TIME.as_secs() * (50 << 10);
 /// The work that a request counts as, beyond its bytes.
 const REQUEST_BYTES: u64 = 1 << 10;
 /// Near the budget, memory is released again once it has grown by this fraction of the budget.
@@ -41,24 +42,21 @@ const ESTIMATED: [MemoryShare; 5] = [
     MemoryShare::Connections,
 ];
 
-/// Finds the ends of bursts in the rate of work.
+/// Finds the times at which a node that had load has become idle.
 #[derive(Default)]
-struct BurstDetector {
-    peak_rate: u64,
-    quiet_for: Duration,
+struct IdleTimer {
+    /// The work that was done when the timer last started.
+    work: u64,
+    started: Option<Instant>,
 }
 
-impl BurstDetector {
-    /// Takes the rate of the last `interval`. Returns true once per burst.
-    fn has_ended(&mut self, rate: u64, interval: Duration) -> bool {
-        self.peak_rate = self.peak_rate.max(rate);
-        let is_quiet = self.peak_rate >= BURST_RATE_MIN && rate <= self.peak_rate / QUIET_DIVISOR;
-        self.quiet_for = if is_quiet { self.quiet_for + interval } else { Duration::ZERO };
-        let has_ended = self.quiet_for >= QUIET_TIME;
-        if has_ended {
-            *self = BurstDetector::default();
+impl IdleTimer {
+    /// Takes the result of [`work_done`]. Returns true once per idle period.
+    fn has_expired(&mut self, work: u64, now: Instant) -> bool {
+        if work.abs_diff(self.work) >= IDLE_BYTES_MAX {
+            *self = IdleTimer { work, started: Some(now) };
         }
-        has_ended
+        self.started.take_if(|started| now - *started >= IDLE_TIME).is_some()
     }
 }
 
@@ -82,21 +80,20 @@ pub(super) fn start(shard: &Rc<Shard>) {
 async fn run_memory_loop(shard: Rc<Shard>) {
     let (node, budget) = (&shard.node, shard.node.memory.total_bytes());
     let mut estimates = ESTIMATED.map(|share| node.memory.reserve(share, 0));
-    let (mut bursts, warning) = (BurstDetector::default(), LogRateLimiter::default());
-    let (mut work, mut rate, mut checked) = (work_done(node), 0, Instant::now());
+    let (mut idle, warning) = (IdleTimer::default(), LogRateLimiter::default());
+    let (mut work, mut is_busy) = (work_done(node), false);
     let (mut estimated_at, mut resident_min) = (None, 0);
     let mut pools = PoolMonitor::new(node.clone());
     loop {
-        sleep(if rate >= BURST_RATE_MIN { BUSY_INTERVAL } else { IDLE_INTERVAL }).await;
-        let (before, interval) = (work, checked.elapsed());
-        (work, checked) = (work_done(node), Instant::now());
-        rate = (work.abs_diff(before) as f64 / interval.as_secs_f64().max(0.001)) as u64;
+        sleep(if is_busy { BUSY_INTERVAL } else { IDLE_INTERVAL }).await;
+        is_busy = std::mem::replace(&mut work, work_done(node)).abs_diff(work) >= BUSY_BYTES_MIN;
         let resident = resident_bytes().unwrap_or(0);
         resident_min = resident.min(resident_min);
         let is_short =
             resident > budget / 10 * 9 && resident > resident_min + budget / GROWTH_DIVISOR;
-        if bursts.has_ended(rate, interval) || is_short {
-            release(&shard, is_short, rate >= BURST_RATE_MIN).await;
+        let is_idle = !node.config.is_tuned_for_latency && idle.has_expired(work, Instant::now());
+        if is_idle || is_short {
+            release(&shard, is_short).await;
             resident_min = resident_bytes().unwrap_or(0);
             tracing::debug!(is_short, before = resident, after = resident_min, "released memory");
             if resident_min > budget / 4 * 5 && warning.is_due(WARNING_INTERVAL) {
@@ -130,25 +127,30 @@ fn work_done(node: &NodeContext) -> u64 {
     node.metrics.shards.iter().map(|metrics| of_shard(metrics)).sum()
 }
 
-async fn release(shard: &Rc<Shard>, is_short: bool, has_traffic: bool) {
+async fn release(shard: &Rc<Shard>, is_short: bool) {
     shard.metrics.memory_releases.add(1);
     let on_shard = move |there: Rc<Shard>| async move {
+        let timer = Timer::background("memory release");
         if let Some(server) = &*there.api.server.borrow() {
             server.release_buffers();
         }
         // Under load the flush task is at work already, and may wait for a slow disk.
         if !is_short {
-            there.replicas.flusher.flush_after_burst().await;
+            there.replicas.flusher.flush_before_release().await;
         }
         there.replicas.flusher.release_caches().await;
-        runtime::allocator::release_cache();
-        match has_traffic && !is_short {
-            true => there.spawn(Class::Background, |_| release_free_slabs_slowly()),
-            false => release_all_free_slabs(),
-        }
+        let shares = [MemoryShare::TailCache, MemoryShare::Wal, MemoryShare::Requests];
+        runtime::memory::release(shares.map(|it| there.node.memory.shard_bytes(it)).iter().sum())
+            .await;
+        timer.stop(0);
     };
     join_all(shard.shards().map(|to| shard.on(to, on_shard))).await;
-    trim_heap().await;
+    // What is left is in small gaps, or belongs to side threads. The budget counts more than latency.
+    if resident_bytes() > Some(shard.node.memory.total_bytes()) {
+        let timer = Timer::background("heap trim");
+        trim_heap().await;
+        timer.stop(0);
+    }
 }
 
 async fn estimate_use(shard: Rc<Shard>) -> [usize; ESTIMATED.len()] {
@@ -187,19 +189,21 @@ fn warn_over_budget(node: &NodeContext, resident_bytes: usize) {
 mod tests {
     use super::*;
 
-    /// The seconds in which a burst ends, given the rate of each second in MiB.
-    fn ends(rates: &[u64]) -> Vec<usize> {
-        let mut bursts = BurstDetector::default();
-        let ended = rates.iter().map(|rate| bursts.has_ended(rate << 20, Duration::from_secs(1)));
-        ended.enumerate().filter(|(_, has_ended)| *has_ended).map(|(at, _)| at).collect()
+    /// The tenths of the idle time in which memory is released, given the work of each.
+    fn releases(loads: &[&[u64]]) -> Vec<u32> {
+        let (mut timer, mut work) = (IdleTimer::default(), 0);
+        let expired = (0..).zip(loads.concat()).filter(|(at, load)| {
+            work += load;
+            timer.has_expired(work, Instant::from_nanos(0) + IDLE_TIME / 10 * *at)
+        });
+        expired.map(|(at, _)| at).collect()
     }
 
     #[test]
-    fn a_burst_ends_once_and_neither_steady_load_nor_a_short_pause_is_an_end() {
-        assert_eq!(ends(&[0; 20]), [0; 0]);
-        assert_eq!(ends(&[9; 20]), [0; 0]);
-        assert_eq!(ends(&[90, 0, 0, 0, 0, 90, 0, 0]), [0; 0]);
-        assert_eq!(ends(&[90, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0]), [5]);
-        assert_eq!(ends(&[1, 90, 1, 1, 1, 1, 1, 1, 1, 1, 1, 1, 1]), [6]);
+    fn memory_is_released_once_after_a_long_lull_and_never_under_a_light_load() {
+        let (burst, light) = (1_000 * IDLE_BYTES_MAX, IDLE_BYTES_MAX / 5);
+        assert_eq!(releases(&[&[1; 30]]), [0; 0]);
+        assert_eq!(releases(&[&[burst], &[light; 30]]), [0; 0]);
+        assert_eq!(releases(&[&[burst], &[0; 9], &[burst], &[1; 30]]), [20]);
     }
 }

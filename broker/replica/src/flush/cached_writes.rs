@@ -17,7 +17,7 @@ use crate::partitions::tail_bytes::TailBytes;
 /// cache has one for every [`WRITE_BYTES_MIN`] instead.
 const CACHED_WRITES_MAX: usize = 1 << 16;
 const WRITE_BYTES_MIN: usize = 1 << 10;
-/// A smaller cache is not worth emptying after a burst.
+/// A smaller cache is not worth emptying.
 pub(super) const RELEASED_BYTES_MIN: usize = 4 << 20;
 
 /// The writes whose batches are flushed and still cached, oldest first.

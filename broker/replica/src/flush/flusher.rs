@@ -215,12 +215,12 @@ impl Flusher {
         Ok(until)
     }
 
-    /// Flushes what a burst has left, so that [`Flusher::release_caches`] can evict it.
-    pub async fn flush_after_burst(&self) {
+    /// Flushes the backlog, so that [`Flusher::release_caches`] can evict it.
+    pub async fn flush_before_release(&self) {
         if self.backlog.pinned.get() >= RELEASED_BYTES_MIN
             && let Err(error) = self.flush().await
         {
-            tracing::debug!(%error, "failed to flush after a burst; the flush task will retry");
+            tracing::debug!(%error, "failed to flush before releasing memory; the flush task will retry");
         }
     }
 
@@ -295,7 +295,7 @@ mod tests {
             }
             let (flusher, metrics) = (&bench.shard.flusher, &bench.shard.shard.metrics);
             assert!(metrics.tail_cache_bytes.get() > 6 << 20);
-            flusher.flush_after_burst().await;
+            flusher.flush_before_release().await;
             flusher.release_caches().await;
             assert_eq!(metrics.tail_cache_bytes.get(), 0);
             assert_eq!(bench.shard.raft.stats().log_bytes, 0);

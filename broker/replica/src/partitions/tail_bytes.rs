@@ -25,6 +25,7 @@ impl TailBytes {
     /// Records that the tail caches grew by `bytes`.
     pub(crate) fn grew(&self, bytes: usize) {
         self.bytes.set(self.bytes.get() + bytes);
+        runtime::memory::cache_grew(bytes, self.bytes.get());
         self.metrics.tail_cache_added_bytes.add(bytes as u64);
         self.metrics.tail_cache_bytes.set(self.bytes.get() as u64);
     }

@@ -38,5 +38,7 @@ pub(crate) use queue::{BULK_BYTES_MIN, DriveQueue, Transfer};
 pub use queue::{
     ClassStats, DriveProgress, DriveStats, DriveWatch, IoClass, drive_progress, drive_stats,
 };
-pub use slab::{SLAB_BYTES, release_all_free_slabs, release_free_slabs, release_free_slabs_slowly};
+pub use slab::SLAB_BYTES;
+#[cfg(not(simulation))]
+pub(crate) use slab::{Mapping, with_free_slabs};
 pub use slab_remainders::SlabRemainders;

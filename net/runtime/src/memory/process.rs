@@ -34,7 +34,7 @@ pub(crate) fn has_small_footprint() -> bool {
 }
 
 /// Whether the memory of the process is the node's.
-fn owns_process() -> bool {
+pub(super) fn owns_process() -> bool {
     #[cfg(not(simulation))]
     return !crate::embedding::is_embedded();
     #[cfg(simulation)]
@@ -52,7 +52,7 @@ pub fn resident_bytes() -> Option<usize> {
 }
 
 /// Returns the free pages of all allocator arenas to the system, from another thread. Each arena is
-/// locked meanwhile, which can delay its shard for milliseconds, so this is not for steady load.
+/// locked meanwhile, which can stop its shard, so this is the last resort after [`super::release`].
 pub async fn trim_heap() {
     #[cfg(all(target_env = "gnu", not(simulation)))]
     if owns_process() {
