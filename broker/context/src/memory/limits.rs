@@ -138,8 +138,8 @@ impl MemoryBudget {
 
     /// The size of the cache whose memory a shard touches before the node is ready.
     pub fn touched_cache_bytes(&self, config: &NodeConfig) -> usize {
-        // It is touched twice: in slabs and on the heap.
-        let fitting = config.tail_cache_bytes.min(self.per_shard_bytes() / 4);
+        // Slabs and heap together take three times as much.
+        let fitting = config.tail_cache_bytes.min(self.per_shard_bytes() / 6);
         if config.is_tuned_for_latency { fitting } else { 0 }
     }
 

@@ -345,8 +345,7 @@ impl Executor {
 
     /// Ends a stretch without a task switch, and begins the time slice of the next task.
     fn end_stretch(&self, activity: &'static str) {
-        self.polled_since.set(now_ns());
-        self.stalls.borrow_mut().end_stretch(self.polled_since.get(), activity);
+        self.polled_since.set(self.stalls.borrow_mut().end_stretch(now_ns(), activity));
     }
 
     /// Frees a task's slot. A task that was cancelled in the very poll in which it ended comes here
@@ -387,8 +386,7 @@ impl Executor {
             self.wakeups.replace(renewed.expect("only the ring ends watches, and it cannot fail"));
         }
         self.load.ready_tasks.store(0, Ordering::Relaxed);
-        let mut now = now_ns();
-        self.stalls.borrow_mut().end_stretch(now, REACTOR_ACTIVITY);
+        let mut now = self.stalls.borrow_mut().end_stretch(now_ns(), REACTOR_ACTIVITY);
         if self.spin_ns > 0 {
             let (began, has_work) = (now, self.spin(reactor, &mut now));
             self.load.spin_ns.fetch_add(now - began, Ordering::Relaxed);

@@ -17,6 +17,7 @@ use crate::recorder::{self, Cause, Event, EventKind, Span, Times, last_stop};
 /// The default time slice.
 const PAUSE_NS_MIN: u64 = 500_000;
 const SAMPLE_INTERVAL_NS: u64 = 2_000_000;
+const SAMPLE_ATTEMPTS: usize = 3;
 /// A shorter sleep is not examined, so that a busy shard does not pay for that with each request.
 const EXAMINED_SLEEP_NS_MIN: u64 = 2_000_000;
 /// epoll may round a timeout up by this much.
@@ -55,21 +56,26 @@ impl StallDetector {
 
     /// Begins a stretch after a sleep that was to last at most `timeout_ns`.
     pub fn resume(&mut self, now_ns: u64, timeout_ns: u64) {
-        let slept_ns = now_ns.saturating_sub(std::mem::replace(&mut self.since_ns, now_ns));
+        let (began_ns, before) = (std::mem::replace(&mut self.since_ns, now_ns), self.usage);
+        let slept_ns = now_ns.saturating_sub(began_ns);
+        if slept_ns >= EXAMINED_SLEEP_NS_MIN {
+            self.sample();
+            return self.examine_sleep(
+                Span::from_nanos(began_ns, self.since_ns),
+                timeout_ns,
+                &before,
+            );
+        }
         // Otherwise this sleep would look like one on a lock in the next pause.
-        let before = std::mem::replace(&mut self.usage, Usage::read());
+        self.usage = Usage::read();
         self.usage.queued_ns = before.queued_ns;
         if !self.usage.has_switched(&before) {
             self.usage.cpu_ns = before.cpu_ns + slept_ns;
         }
-        if slept_ns >= EXAMINED_SLEEP_NS_MIN {
-            self.examine_sleep(Span::from_nanos(now_ns - slept_ns, now_ns), timeout_ns, &before);
-        }
     }
 
     /// Records the part of a sleep in which the shard could not have woken.
-    fn examine_sleep(&mut self, sleep: Span, timeout_ns: u64, before: &Usage) {
-        self.usage.queued_ns = self.run_queue.read_ns();
+    fn examine_sleep(&self, sleep: Span, timeout_ns: u64, before: &Usage) {
         let queued_ns = self.usage.queued_ns.saturating_sub(before.queued_ns);
         let (slept_ns, stopped_ns) =
             (sleep.duration().as_nanos() as u64, stopped(sleep).as_nanos() as u64);
@@ -98,13 +104,14 @@ impl StallDetector {
         self.advance(now_ns, "polling", SAMPLE_INTERVAL_NS / 2);
     }
 
-    /// Ends the stretch in which `activity` ran, and begins the next.
-    pub fn end_stretch(&mut self, now_ns: u64, activity: &'static str) {
+    /// Ends the stretch in which `activity` ran, and returns when the next begins.
+    pub fn end_stretch(&mut self, now_ns: u64, activity: &'static str) -> u64 {
         if let Some(pause) = self.advance(now_ns, activity, SAMPLE_INTERVAL_NS)
             && pause.span.duration() > STALL_MIN
         {
             self.report(&pause);
         }
+        self.since_ns
     }
 
     /// Returns the stretch that ends now, if it was a pause.
@@ -116,18 +123,36 @@ impl StallDetector {
             self.usage.cpu_ns += held_ns;
             return None;
         }
-        self.sample(Span::from_nanos(now_ns - held_ns, now_ns), activity)
+        self.examine_stretch(now_ns - held_ns, activity)
     }
 
     #[cold]
-    fn sample(&mut self, stretch: Span, activity: &'static str) -> Option<Event> {
-        let cpu_ns = self.load.cpu_ns();
-        let before = std::mem::replace(&mut self.usage, Usage::read());
-        (self.usage.cpu_ns, self.usage.queued_ns) = (cpu_ns, self.run_queue.read_ns());
+    fn examine_stretch(&mut self, began_ns: u64, activity: &'static str) -> Option<Event> {
+        let before = self.usage;
+        self.sample();
+        (self.since_ns - began_ns >= PAUSE_NS_MIN).then(|| {
+            let stretch = Span::from_nanos(began_ns, self.since_ns);
+            record(
+                activity,
+                stretch,
+                self.usage.explain(&before, stretch.duration(), stopped(stretch)),
+            )
+        })
+    }
+
+    /// Reads all counters, and begins the next stretch after that. The kernel often preempts a thread
+    /// in these very calls, and the counters must then include that.
+    fn sample(&mut self) {
+        for _ in 0..SAMPLE_ATTEMPTS {
+            let cpu_ns = self.load.cpu_ns();
+            self.usage = Usage::read();
+            (self.usage.cpu_ns, self.usage.queued_ns) = (cpu_ns, self.run_queue.read_ns());
+            let began_ns = std::mem::replace(&mut self.since_ns, super::time::now_ns());
+            if self.since_ns - began_ns < PAUSE_NS_MIN / 2 {
+                break;
+            }
+        }
         self.unsampled_ns = 0;
-        let held =
-            Some(stretch.duration()).filter(|it| *it >= Duration::from_nanos(PAUSE_NS_MIN))?;
-        Some(record(activity, stretch, self.usage.explain(&before, held, stopped(stretch))))
     }
 
     #[cold]
@@ -159,7 +184,7 @@ fn record(activity: &'static str, span: Span, times: Times) -> Event {
 
 /// For how much of `span`, which ends now, the process was stopped.
 fn stopped(span: Span) -> Duration {
-    last_stop(span.end.as_nanos()).overlap(span)
+    last_stop().overlap(span)
 }
 
 /// Rate-limits the log of stalls, without letting a short stall hide a much longer one.

@@ -51,7 +51,8 @@ fn start_refill(cache_bytes: usize) {
 /// Maps the memory for a cache of `bytes` now, whatever the size of its batches will be.
 pub async fn touch(bytes: usize) {
     if bytes > 0 && has_reserve() {
-        fill(bytes.div_ceil(HEAP_RESERVE_BYTES), bytes.div_ceil(SLAB_BYTES)).await;
+        // A frame on the heap has room to grow, which the cache does not count.
+        fill(2 * bytes.div_ceil(HEAP_RESERVE_BYTES), bytes.div_ceil(SLAB_BYTES)).await;
     }
 }
 

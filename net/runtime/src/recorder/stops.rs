@@ -7,6 +7,7 @@ use std::sync::atomic::Ordering::SeqCst;
 use std::sync::atomic::{AtomicBool, AtomicU64};
 
 use super::entries::Span;
+use crate::time::Instant;
 
 static IS_ENABLED: AtomicBool = AtomicBool::new(false);
 /// When a shard last asked, and so was running.
@@ -31,7 +32,8 @@ pub fn detect_stops() {
 }
 
 /// The latest stop, from the last call before it to the first call after it.
-pub fn last_stop(now_ns: u64) -> Span {
+pub fn last_stop() -> Span {
+    let now_ns = Instant::now().as_nanos();
     let (running_ns, mut pending) = (RUNNING_NS.load(SeqCst), continue_signal());
     // SAFETY: the set is valid for writing.
     let has_continued = IS_ENABLED.load(SeqCst)
@@ -41,7 +43,7 @@ pub fn last_stop(now_ns: u64) -> Span {
     if has_continued {
         // Published first, so that every shard sees either the signal or these times.
         STOPPED_NS.store(running_ns, SeqCst);
-        CONTINUED_NS.fetch_max(now_ns, SeqCst);
+        CONTINUED_NS.fetch_max(Instant::now().as_nanos(), SeqCst);
         let no_wait = libc::timespec { tv_sec: 0, tv_nsec: 0 };
         // SAFETY: the set and the timeout are valid, and no details are asked for.
         unsafe { libc::sigtimedwait(&continue_signal(), std::ptr::null_mut(), &no_wait) };
