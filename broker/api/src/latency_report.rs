@@ -45,9 +45,11 @@ pub async fn collect(shard: &Rc<ApiShard>, query: Query) -> Vec<u8> {
     let (node, image) = (shard.node.node_id().0, shard.image());
     compute(move || {
         let records = merge_produces(&shards).into_iter().take(limit);
-        let paused = shards.iter().enumerate().map(
-            |(shard, it)| json!({"shard": shard, "causes_us": causes(&it.paused, Duration::ZERO)}),
-        );
+        let paused = shards.iter().enumerate().map(|(shard, it)| {
+            let (oldest_ms, causes) =
+                (now.wall_ms(it.oldest.unwrap_or(now.0)), causes(&it.paused, Duration::ZERO));
+            json!({"shard": shard, "oldest_ms": oldest_ms, "causes_us": causes})
+        });
         let report = json!({
             "node": node,
             "records": Value::from_iter(records.map(|it| record(&it, &image, now))),
@@ -89,7 +91,7 @@ fn record((produce, times, shard): &Explained, image: &Image, now: Now) -> Value
     let (id, span) = (TopicId(produce.topic), produce.span);
     let follower = match produce.awaited {
         Awaited::Follower(node) => Some(node),
-        Awaited::Nothing | Awaited::Drive | Awaited::OtherShard => None,
+        Awaited::Nothing | Awaited::Drive | Awaited::LeaderChange | Awaited::OtherShard => None,
     };
     json!({
         "time_ms": now.wall_ms(span.start),

@@ -9,6 +9,7 @@ use jiff::Timestamp;
 use serde_json::{Value, json};
 use std::cmp::Reverse;
 
+const PERIOD_MS: i64 = 600_000;
 /// The entries of each list and node in a debug bundle.
 const BUNDLED_ENTRIES: u16 = 200;
 /// The table leaves out causes below this fraction of their sum.
@@ -20,14 +21,14 @@ const LISTS: [(&str, &str, &str); 5] = [
     ("pauses", "Longest pauses of a shard", "time node shard activity took causes"),
     ("drive_waits", "Longest waits for a drive", "time node shard activity took bytes"),
     ("background", "Longest background work", "time node shard activity took bytes"),
-    ("paused", "Sum of all pauses", "node shard causes"),
+    ("paused", "Sum of all pauses", "node shard recorded-since causes"),
 ];
 
 #[derive(Debug, clap::Args)]
 pub struct Args {
-    /// The start of the period: an age such as 30s, or a time such as 2025-01-31T14:05:00Z
-    #[arg(long, value_name = "TIME", default_value = "10m", value_parser = time, allow_hyphen_values = true)]
-    since: i64,
+    /// The start of the period, such as 30s or 2025-01-31T14:05:00Z (default: 10m before its end)
+    #[arg(long, value_name = "TIME", value_parser = time, allow_hyphen_values = true)]
+    since: Option<i64>,
     /// The end of the period (default: now)
     #[arg(long, value_name = "TIME", value_parser = time, allow_hyphen_values = true)]
     until: Option<i64>,
@@ -50,12 +51,15 @@ fn time(text: &str) -> Result<i64, String> {
 }
 
 pub fn run(args: &Args) -> Result<()> {
-    let (since_ms, until_ms) = (args.since, args.until.unwrap_or(i64::MAX));
+    let end_ms = args.until.unwrap_or_else(|| Timestamp::now().as_millisecond());
+    let since_ms = args.since.unwrap_or(end_ms.saturating_sub(PERIOD_MS));
     ensure!(
-        since_ms <= until_ms,
-        "--until is before --since, which is {}",
-        time_grammar::show(since_ms)
+        since_ms <= end_ms,
+        "--since is after the end of the period, {}",
+        time_grammar::show(end_ms)
     );
+    // A node's clock may be ahead of this one.
+    let until_ms = args.until.unwrap_or(i64::MAX);
     let mut client = args.connect.client()?;
     let topic = args.topic.as_ref().map(|name| topic_id(&mut client, name)).transpose()?;
     let query = LatencyQuery { since_ms, until_ms, topic, limit: args.limit };
@@ -71,10 +75,10 @@ pub fn run(args: &Args) -> Result<()> {
         rows.truncate(args.limit.into());
         let gap = if list == LISTS[0].0 { "" } else { "\n" };
         if rows.is_empty() {
-            text(&format!("{gap}{heading}: none of 1 ms or more\n"))?;
+            text(&format!("{gap}{heading}: none recorded"))?;
             continue;
         }
-        text(&format!("{gap}{heading}\n"))?;
+        text(&format!("{gap}{heading}"))?;
         let columns = Vec::from_iter(columns.split(' '));
         table(
             &columns,
@@ -114,6 +118,7 @@ fn items(list: &Value) -> impl Iterator<Item = &Value> {
 fn cell(column: &str, node: &Value, row: &Value) -> String {
     match column {
         "time" => time_grammar::show(row["time_ms"].as_i64().unwrap_or(0)),
+        "recorded-since" => time_grammar::show(row["oldest_ms"].as_i64().unwrap_or(0)),
         "node" => node["node"].to_string(),
         "took" => {
             let bound = if row["unread_us"].as_u64() > Some(0) { "up to " } else { "" };

@@ -4,7 +4,7 @@ use client::{Client, Health, LatencyQuery};
 use serde_json::Value;
 
 use crate::node::cluster::Cluster;
-use crate::node::requests::{batch, produce};
+use crate::node::requests::{BY_NAME_MAX, batch, produce, produce_request};
 use crate::node::segments::fetch_batches;
 use crate::node::{Node, eventually};
 
@@ -38,16 +38,22 @@ fn a_stop_of_the_process_is_named_on_every_shard() {
     assert_eq!(has_stopped(), [true; 2]);
 }
 
-#[test]
-fn a_record_names_the_follower_that_it_waited_for() {
+/// Also returns the leader of `t`, which needs all replicas, and that follower.
+fn cluster_with_a_stopped_follower() -> (Cluster, usize, usize) {
     let cluster = Cluster::start();
     cluster.create_configured("t", 1, 3, &[("min.insync.replicas", "3")]);
     cluster.wait_in_sync("t");
     let leader = cluster.leader("t", 0);
-    let (follower, [mut writer, mut reader]) =
-        ((leader + 1) % 3, [leader; 2].map(|it| cluster.connect(it)));
-    eventually("a leader that serves", || fetch_batches(&mut reader, 0).ok());
+    let follower = (leader + 1) % 3;
+    eventually("a leader that serves", || fetch_batches(&mut cluster.connect(leader), 0).ok());
     cluster.pause(follower);
+    (cluster, leader, follower)
+}
+
+#[test]
+fn a_record_names_the_follower_that_it_waited_for() {
+    let (cluster, leader, follower) = cluster_with_a_stopped_follower();
+    let [mut writer, mut reader] = [leader; 2].map(|it| cluster.connect(it));
     let write = std::thread::spawn(move || produce(&mut writer, "t", [0], &batch(10, None)));
     eventually("the commit", || fetch_batches(&mut reader, 0).ok().filter(|it| !it.is_empty()));
     assert_eq!(cluster.metric(leader, "produce_requests_total"), 0);
@@ -56,4 +62,14 @@ fn a_record_names_the_follower_that_it_waited_for() {
     let record = &report(cluster.client(), leader)["records"][0];
     assert!(record["topic"] == "t" && record["offset"] == 0, "{record}");
     assert_eq!(record["follower"], follower + 1, "{record}");
+}
+
+#[test]
+fn a_record_that_times_out_names_the_follower_that_lacks_it() {
+    let (cluster, leader, follower) = cluster_with_a_stopped_follower();
+    let request = produce_request("t", [0], &batch(10, None)).with_timeout_ms(1_000);
+    cluster.connect(leader).call_up_to(&request, BY_NAME_MAX).unwrap();
+    cluster.resume(follower);
+    let record = &report(cluster.client(), leader)["records"][0];
+    assert!(record["offset"].is_null() && record["follower"].is_u64(), "{record}");
 }

@@ -131,8 +131,8 @@ fn debug_latency_takes_a_period_and_rejects_what_does_not_exist() {
     Shell::start(&[]).transcript(&[
         "seq 5 | millrace produce t => 5 records",
         "millrace debug latency --topic t => Sum of all pauses",
-        "millrace debug latency --since 2h --until 1h => Slowest records: none",
-        "millrace debug latency --until 1h !> --until is before --since",
+        "millrace debug latency --until 1h => Slowest records: none",
+        "millrace debug latency --since 1m --until 1h !> --since is after",
         "millrace debug latency --topic nowhere !> nowhere",
         "millrace debug latency --node 77 !> not a live broker",
     ]);

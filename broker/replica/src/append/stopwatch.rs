@@ -7,6 +7,7 @@ use metadata::{PartitionId, node_of};
 use runtime::recorder::{self, Awaited, Produce, Span};
 use runtime::time::Instant;
 
+use crate::acks::append_error::{AppendError, Rejected};
 use crate::acks::append_part::{AppendPart, AppendResponse, Appended};
 use crate::acks::replica_acks::ReplicaAcks;
 use crate::append::appender::Appender;
@@ -33,37 +34,46 @@ impl ProduceStopwatch {
     /// Records the request on the shard of `appender` if it was slow. Passes `responses` through.
     #[inline]
     pub fn stop(&self, appender: &Appender, responses: Vec<AppendResponse>) -> Vec<AppendResponse> {
-        if let Some(span) = recorder::slow_span(self.received) {
+        if let Some(span) = recorder::slow_span(self.received, &self.partition.topic.0) {
             self.record(appender, span, &responses);
         }
         responses
     }
 
     fn record(&self, appender: &Appender, span: Span, responses: &[AppendResponse]) {
-        let response = responses.iter().find(|(slot, _)| *slot == self.slot);
-        let appended = response.and_then(|(_, result)| result.as_ref().ok());
+        let Some((_, result)) = responses.iter().find(|(slot, _)| *slot == self.slot) else {
+            return;
+        };
         recorder::record_produce(Produce {
             topic: self.partition.topic.0,
             partition: self.partition.index,
-            offset: appended.map(|it| it.base_offset.0),
+            offset: result.as_ref().ok().map(|it| it.base_offset.0),
             received: self.received,
             span,
-            awaited: self.awaited(appender, appended),
+            awaited: self.awaited(appender, result),
         });
     }
 
-    fn awaited(&self, appender: &Appender, appended: Option<&Appended>) -> Awaited {
+    fn awaited(&self, appender: &Appender, result: &Result<Appended, Rejected>) -> Awaited {
         let Some(partition) = appender.partitions.get(self.partition) else {
             return Awaited::OtherShard;
         };
         let state = partition.state.borrow();
         let followers = appender.raft.awaited_followers(state.group());
-        let follower = appended.and_then(|it| match it.proposal.replica_acks {
-            None => followers.committed,
-            Some((_, ReplicaAcks::Held, _)) => followers.staged,
-            Some((_, ReplicaAcks::Durable(_), _)) => followers.replicated,
-        });
-        match follower.and_then(node_of) {
+        let follower =
+            match result.as_ref().map(|it| it.proposal.replica_acks).map_err(|it| &it.error) {
+                Ok(None) => followers.committed,
+                Ok(Some((_, ReplicaAcks::Held, _))) => followers.staged,
+                Ok(Some((_, ReplicaAcks::Durable(_), _))) => followers.replicated,
+                Err(AppendError::NotLeader) => return Awaited::LeaderChange,
+                Err(AppendError::TimedOut | AppendError::NotEnoughReplicasAfterAppend) => {
+                    let matched =
+                        appender.raft.status(state.group()).into_iter().flat_map(|it| it.matched);
+                    matched.min_by_key(|(_, index)| *index).map(|(replica, _)| replica)
+                }
+                Err(_) => return Awaited::Nothing,
+            };
+        match follower.and_then(node_of).filter(|node| *node != appender.shard.node.node_id()) {
             Some(node) => Awaited::Follower(node.0),
             None if self.is_small && state.config().durability == Durability::Memory => {
                 Awaited::Nothing

@@ -62,7 +62,7 @@ export function latencyPage(view) {
     const table = new Table({
       title,
       key: (row) => `${row.node}:${row.shard}:${row.duration_us}:${row.offset}:${row.topic ?? row.activity}`,
-      empty: () => emptyState('None', 'Nothing took a millisecond or more.'),
+      empty: () => emptyState('None recorded', 'Nodes remember what recently took a millisecond or more.'),
       columns: [
         subject,
         { title: 'Time', value: (row) => row.time_ms, cell: (row) => timestamp(row.time_ms) },

@@ -1,7 +1,7 @@
 //! A shard's reserve of free memory whose pages are mapped: slabs for large batches, and heap for
 //! small ones.
 //!
-//! Lives on: every shard. Its compute thread maps and unmaps the pages, so the shard takes no page
+//! Lives on: every shard. Its compute threads map and unmap the pages, so the shard takes no page
 //! fault for its cache and waits for no lock of the allocator.
 
 use std::cell::Cell;
@@ -9,7 +9,7 @@ use std::cell::Cell;
 use super::heap::{FreeBlock, keep_freed_memory};
 use super::process::{has_small_footprint, owns_process, resident_bytes};
 use crate::fs::{Mapping, SLAB_BYTES, with_free_slabs};
-use crate::task::{Class, compute, spawn};
+use crate::task::{Class, compute, compute_urgent, spawn};
 
 /// The reserve is checked whenever this much was cached. A node without load never has one.
 const CHECK_INTERVAL_BYTES: usize = 1 << 20;
@@ -73,7 +73,8 @@ async fn fill(heap_blocks: usize, slabs: usize) {
 /// Returns this shard's free slabs to the system, and up to `heap_bytes_max` of its free heap.
 pub async fn release(heap_bytes_max: usize) {
     let slabs = with_free_slabs(std::mem::take);
-    compute(|| drop(slabs)).await;
+    // The budget may depend on this, so it does not wait for a thread of low priority.
+    compute_urgent(|| drop(slabs)).await;
     crate::allocator::release_cache().await;
     let heap_bytes = heap_bytes_max.min(resident_bytes().unwrap_or(0));
     // All blocks stay allocated until the end, so that each step gets others.
@@ -84,7 +85,7 @@ pub async fn release(heap_bytes_max: usize) {
             blocks.iter_mut().for_each(FreeBlock::discard);
             blocks
         };
-        released.push(compute(discard).await);
+        released.push(compute_urgent(discard).await);
     }
     for blocks in released {
         drop(blocks);

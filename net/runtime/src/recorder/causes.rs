@@ -18,6 +18,8 @@ pub enum Cause {
     Drive,
     /// The response of another replica, including the network.
     Follower,
+    /// The leader could not commit, until it lost its leadership.
+    LeaderChange,
     /// The kernel does not account for the time, as when a hypervisor takes the CPU away.
     Host,
     /// The process was stopped by a signal.
@@ -26,13 +28,14 @@ pub enum Cause {
 
 impl Cause {
     /// Every cause.
-    pub const ALL: [Cause; 8] = [
+    pub const ALL: [Cause; 9] = [
         Cause::Cpu,
         Cause::PageFaults,
         Cause::Locks,
         Cause::OtherThreads,
         Cause::Drive,
         Cause::Follower,
+        Cause::LeaderChange,
         Cause::Host,
         Cause::Stopped,
     ];
@@ -46,6 +49,7 @@ impl Cause {
             Cause::OtherThreads => "other_threads",
             Cause::Drive => "drive",
             Cause::Follower => "follower",
+            Cause::LeaderChange => "leader_change",
             Cause::Host => "host",
             Cause::Stopped => "process_stopped",
         }

@@ -78,6 +78,8 @@ pub enum Awaited {
     Drive,
     /// The response of the node with this id.
     Follower(i32),
+    /// The end of this node's leadership.
+    LeaderChange,
     /// The shard that owns the partition, whose own entry says more.
     OtherShard,
 }

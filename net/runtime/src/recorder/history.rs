@@ -17,7 +17,7 @@ use crate::time::Instant;
 pub(super) const SLOW_MIN: Duration = Duration::from_millis(1);
 const SECONDS_MAX: usize = 600;
 /// The most produces of a second, and the most events.
-const ENTRIES_MAX: usize = 8;
+pub(super) const ENTRIES_MAX: usize = 8;
 
 /// Entries of the recorder.
 #[derive(Debug, Default)]
@@ -28,6 +28,8 @@ pub struct Excerpt {
     pub events: Vec<Event>,
     /// The sum of all pauses, in whole seconds.
     pub paused: Times,
+    /// The time of the oldest entry that the recorder still has.
+    pub oldest: Option<Instant>,
 }
 
 #[derive(Default)]
@@ -134,7 +136,12 @@ impl History {
             longest(events.filter(|it| it.kind == kind), (window, limit), |it| it.span)
         });
         let produces = longest(produces, (window, limit), |it| it.0.span);
-        Excerpt { produces, events: events.concat(), paused }
+        Excerpt {
+            produces,
+            events: events.concat(),
+            paused,
+            oldest: self.seconds.front().map(|it| it.0),
+        }
     }
 }
 

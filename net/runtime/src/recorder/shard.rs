@@ -4,7 +4,7 @@ use std::cell::{Cell, RefCell};
 use std::time::Duration;
 
 use super::entries::{Event, EventKind, Produce, Span};
-use super::history::{Excerpt, History, SLOW_MIN};
+use super::history::{ENTRIES_MAX, Excerpt, History, SLOW_MIN};
 use crate::time::Instant;
 
 /// Shorter events explain too little of a slow produce.
@@ -12,8 +12,10 @@ const EVENT_MIN: Duration = Duration::from_micros(250);
 
 thread_local! {
     static HISTORY: RefCell<History> = RefCell::default();
-    /// A recent pause since which no produce has completed.
-    static UNCLAIMED: Cell<Option<Span>> = const { Cell::new(None) };
+    /// A pause during which the requests that are read now may have arrived.
+    static LAST_PAUSE: Cell<Option<Span>> = const { Cell::new(None) };
+    /// The topics with a produce that has completed since that pause.
+    static CLAIMS: RefCell<Vec<[u8; 16]>> = const { RefCell::new(Vec::new()) };
 }
 
 /// Whether a request that is read at `time` probably arrived during `pause`. The longer that was,
@@ -28,23 +30,34 @@ pub fn record(event: Event) -> Event {
     if span.duration() < EVENT_MIN {
         return event;
     }
-    if event.kind == EventKind::Pause {
-        let longer = UNCLAIMED.get().filter(|it| it.duration() > span.duration());
-        UNCLAIMED.set(longer.filter(|it| follows(*it, span.end)).or(Some(span)));
+    let outweighs = |it: Span| it.duration() > span.duration() && follows(it, span.end);
+    if event.kind == EventKind::Pause && !LAST_PAUSE.get().is_some_and(outweighs) {
+        LAST_PAUSE.set(Some(span));
+        CLAIMS.with_borrow_mut(Vec::clear);
     }
     HISTORY.with_borrow_mut(|history| history.add_event(event))
 }
 
 /// The span of a produce that is completing, if it is slow. It does not read the clock.
 ///
-/// A request has no time of arrival, so the first produce after a pause is taken to have waited in
-/// its socket for all of it.
+/// A request has no time of arrival, so a topic's first produce after a pause is taken to have
+/// waited in its socket for all of it.
 #[inline]
-pub fn slow_span(received: Instant) -> Option<Span> {
-    let pause = UNCLAIMED.take().filter(|pause| follows(*pause, received));
+pub fn slow_span(received: Instant, topic: &[u8; 16]) -> Option<Span> {
+    let pause = LAST_PAUSE.get().filter(|pause| claim(*pause, received, topic));
     let start = pause.map_or(received, |pause| pause.start.min(received));
     let span = Span { start, end: Instant::recent().max(received) };
     (span.end >= start + SLOW_MIN).then_some(span)
+}
+
+fn claim(pause: Span, received: Instant, topic: &[u8; 16]) -> bool {
+    CLAIMS.with_borrow_mut(|claims| {
+        let is_open = follows(pause, received) && claims.len() < ENTRIES_MAX;
+        LAST_PAUSE.set(is_open.then_some(pause));
+        let is_first = is_open && !claims.contains(topic);
+        claims.extend(is_first.then_some(*topic));
+        is_first
+    })
 }
 
 /// Records a produce for which [`slow_span`] has returned a span.
@@ -79,5 +92,19 @@ impl Timer {
         record(Event::new(kind, activity, Span { start, end: Instant::now() }, bytes))
             .span
             .duration()
+    }
+}
+
+#[cfg(all(test, not(simulation)))]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_first_produce_of_each_topic_after_a_pause_includes_it() {
+        let pause = Span::from_nanos(u64::MAX / 2, u64::MAX / 2 + 80_000_000);
+        record(Event::new(EventKind::Pause, "task", pause, 0));
+        let is_slow =
+            |(ms, topic)| slow_span(pause.end + Duration::from_millis(ms), &[topic; 16]).is_some();
+        assert_eq!([(0, 1), (1, 1), (2, 2), (50, 3)].map(is_slow), [true, false, true, false]);
     }
 }

@@ -47,6 +47,7 @@ impl Timeline {
         let handled = Span { start: produce.received, end: produce.span.end };
         let (cause, waits) = match produce.awaited {
             Awaited::Follower(_) => (Cause::Follower, vec![handled]),
+            Awaited::LeaderChange => (Cause::LeaderChange, vec![handled]),
             Awaited::Drive => (Cause::Drive, self.waits_within(handled)),
             Awaited::Nothing | Awaited::OtherShard => (Cause::Drive, Vec::new()),
         };
