@@ -35,7 +35,6 @@ mod replica_health;
 mod routes;
 mod server;
 mod service;
-mod side_cpus;
 mod socket;
 mod streaming;
 mod text;

@@ -93,7 +93,8 @@ impl Port {
     ) -> Result<(), String> {
         let site = Site::new(limits, budget, Some(self.broker.node()));
         let site = Site { has_http2: true, has_slow_bodies: true, ..site };
-        let services = vec![service; site.cpus.count().min(threads_max)];
+        let cpus = std::thread::available_parallelism().map_or(1, usize::from);
+        let services = vec![service; cpus.min(threads_max)];
         self.start(site, services)
     }
 

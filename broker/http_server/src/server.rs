@@ -16,7 +16,6 @@ use crate::activity::{Entered, Stage};
 use crate::budget::Budget;
 use crate::open_connections::{OpenConnection, OpenConnections};
 use crate::service::{Service, WholeBodies};
-use crate::side_cpus::SideCpus;
 use crate::workers::{self, Workers};
 use crate::{Handler, Limits, connection};
 
@@ -41,7 +40,6 @@ pub(crate) struct Site {
     pub drain: Arc<HttpDrain>,
     /// Whether new requests are served during a drain, which then does not wait for them.
     pub serves_while_stopping: bool,
-    pub cpus: SideCpus,
     /// The node whose health warns about this port.
     pub node: Option<Arc<NodeContext>>,
 }
@@ -57,7 +55,6 @@ impl Site {
             has_slow_bodies: false,
             drain: node.map(|it| it.http_drain.clone()).unwrap_or_default(),
             serves_while_stopping: false,
-            cpus: node.map(|it| SideCpus::of(it)).unwrap_or_default(),
             node: node.cloned(),
         }
     }
@@ -86,7 +83,6 @@ impl Site {
             let (site, workers) = (site.clone(), workers.clone());
             let (open, inboxes) = (open.clone(), inboxes.clone());
             let run = move || {
-                site.cpus.confine_thread();
                 workers.install();
                 let thread = Rc::new(Thread { index, service: Rc::new(service), site });
                 let tasks = LocalSet::new();

@@ -24,6 +24,7 @@
 pub mod allocator;
 pub mod buffer_pool;
 pub mod collections;
+pub mod cpus;
 #[cfg(not(simulation))]
 pub mod embedding;
 pub mod fs;

@@ -9,6 +9,7 @@ use std::fmt;
 use std::future::Future;
 use std::time::Duration;
 
+use crate::cpus::{CpuPlan, Topology};
 pub use crate::start_options::{EXECUTOR, IS_GLOMMIO, IoBackend, IoUringUnavailable, Pinning};
 use crate::world;
 
@@ -59,6 +60,8 @@ pub struct Options {
     pub io_backend: IoBackend,
     /// Whether each shard is bound to one of the CPUs that the process may use.
     pub pin: Pinning,
+    /// The CPUs of all threads, if they were planned before the start.
+    pub cpus: Option<CpuPlan>,
     /// How long an idle shard polls before it parks. Zero unless the cores are dedicated: at 50 us
     /// the round trip between two idle shards fell from 32 us to 2 us (measured).
     pub spin: Duration,
@@ -77,12 +80,20 @@ pub struct Options {
     pub descriptors_min: u64,
 }
 
+impl Options {
+    /// The CPUs of the node's threads if the calling thread starts the shards.
+    pub fn cpu_plan(&self) -> CpuPlan {
+        self.cpus.clone().unwrap_or_else(|| CpuPlan::new(&Topology::detect(), self))
+    }
+}
+
 impl Default for Options {
     fn default() -> Self {
         Options {
             count: 1,
             io_backend: IoBackend::Auto,
             pin: Pinning::Never,
+            cpus: None,
             spin: Duration::ZERO,
             cpu_latency: CpuLatency::OfHost,
             realtime: Realtime::Never,

@@ -66,7 +66,8 @@ pub enum IoUringUnavailable {
     Memlock { limit: u64 },
 }
 
-/// Whether each shard is bound to a CPU of its own.
+/// Whether each shard is bound to a CPU of its own. Shards that need isolated CPUs are always
+/// bound, because the kernel would not spread them.
 #[derive(Copy, Clone, Debug, Default, PartialEq, Eq)]
 pub enum Pinning {
     #[default]
@@ -74,46 +75,6 @@ pub enum Pinning {
     /// Only with as many shards as allowed CPUs. With fewer, every node on a host would choose the
     /// same CPUs and leave the others idle.
     IfCpusFilled,
-    /// To the first allowed CPUs, unless there are fewer CPUs than shards.
+    /// Unless there are fewer CPUs than shards.
     Always,
-}
-
-impl Pinning {
-    /// The CPU of each of `shards` shards, out of `allowed`; empty if they are not pinned.
-    pub fn cpus(self, shards: usize, allowed: &[usize]) -> Vec<usize> {
-        let pins = match self {
-            Pinning::Never => false,
-            Pinning::IfCpusFilled => shards == allowed.len(),
-            Pinning::Always => shards <= allowed.len(),
-        };
-        if pins { allowed[..shards].to_vec() } else { Vec::new() }
-    }
-
-    /// The CPUs of `allowed` that pinned shards leave; empty if the shards are not pinned.
-    pub fn spare_cpus(self, shards: usize, allowed: &[usize]) -> Vec<usize> {
-        if self.cpus(shards, allowed).is_empty() { Vec::new() } else { allowed[shards..].to_vec() }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn only_pinned_shards_leave_spare_cpus() {
-        assert_eq!(Pinning::Always.spare_cpus(2, &[1, 3, 5, 7]), [5, 7]);
-        assert!(Pinning::Always.spare_cpus(3, &[1, 3]).is_empty());
-        assert!(Pinning::IfCpusFilled.spare_cpus(1, &[1, 3]).is_empty());
-    }
-
-    #[test]
-    fn shards_are_pinned_by_default_only_when_they_fill_the_cpu_set() {
-        let allowed = [2, 3, 6];
-        assert_eq!(Pinning::IfCpusFilled.cpus(3, &allowed), allowed);
-        assert_eq!(Pinning::IfCpusFilled.cpus(2, &allowed), []);
-        assert_eq!(Pinning::IfCpusFilled.cpus(4, &allowed), []);
-        assert_eq!(Pinning::Always.cpus(2, &allowed), [2, 3]);
-        assert_eq!(Pinning::Always.cpus(4, &allowed), []);
-        assert_eq!(Pinning::Never.cpus(3, &allowed), []);
-    }
 }

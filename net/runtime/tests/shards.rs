@@ -160,6 +160,8 @@ fn pinned_spinning_shards_start_and_stop() {
     let seen = Arc::new(Mutex::new(Vec::new()));
     let report = Arc::clone(&seen);
     let opts = Options { pin: Pinning::Always, spin: Duration::from_secs(3600), ..options(count) };
+    let plan = opts.cpu_plan();
+    assert_ne!(plan.pinned_cpu(0), plan.pinned_cpu(1));
     shards::run(opts, move |cx: Context<()>| {
         let report = Arc::clone(&report);
         async move {
@@ -175,7 +177,7 @@ fn pinned_spinning_shards_start_and_stop() {
     let seen = seen.lock().unwrap();
     assert_eq!(seen.len(), count, "every shard ran to its end");
     for (shard, cpus, slept) in seen.iter() {
-        assert_eq!(cpus, &[allowed[*shard]], "shard {shard} has a CPU of its own");
+        assert_eq!(cpus, &[plan.pinned_cpu(*shard).unwrap()], "shard {shard} has a CPU of its own");
         // A shard that parks sleeps once per timer; a page fault may add a few.
         assert!(*slept < TIMERS / 2, "shard {shard} slept {slept} times instead of spinning");
     }

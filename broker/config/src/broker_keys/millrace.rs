@@ -12,7 +12,7 @@ pub(super) const KEYS: &[Key] = &[
     int("millrace.shards", V1).default("0").valid(Between(0, 1024)).high()
         .applied("Number of shards, each a thread on its own core; 0 uses every core available to the process, but at most one per 64 MiB of the memory budget."),
     boolean("millrace.shards.pin", V1)
-        .applied("Whether each shard is pinned to one CPU; unset: only if there are as many shards as CPUs that the process may use."),
+        .applied("Whether each shard is pinned to one CPU; unset: only if there are as many shards as CPUs that the process may use. Shards that need isolated CPUs are always pinned."),
     string("millrace.io.backend", V1).default("auto").valid(OneOf(&["auto", "io_uring", "epoll"]))
         .applied("How shards perform I/O: io_uring, or epoll with blocking I/O threads, with the same guarantees; auto uses io_uring where the host allows it and epoll, with a warning, elsewhere."),
     string("millrace.tuning", V1).default("default").valid(OneOf(&["default", "latency"])).high()

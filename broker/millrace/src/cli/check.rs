@@ -13,7 +13,9 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use runtime::shards::{CpuLatency, EXECUTOR, IS_GLOMMIO, IoBackend, Options, Realtime, StartError};
+use runtime::shards::{
+    CpuLatency, EXECUTOR, IS_GLOMMIO, IoBackend, Options, Pinning, Realtime, StartError,
+};
 use serde_json::{Value, json};
 
 use super::file_access;
@@ -78,10 +80,13 @@ pub fn inspect(data: &Path) -> Vec<Finding> {
     let no_io_uring = start_error(Options { io_backend: IoBackend::IoUring, ..Options::default() });
     let mut findings = vec![kernel(), executor(&trial), io_uring(no_io_uring.as_ref())];
     findings.extend([open_files(&trial), locked_memory()]);
-    findings.extend([cpus(), directory(data), free_space(&trial)]);
+    let count = std::thread::available_parallelism().map_or(1, usize::from);
+    findings.extend([cpus(count), directory(data), free_space(&trial)]);
     findings.extend(storage(&existing_parent(data)));
     findings.push(super::memory_plan::host_finding());
     findings.extend([swappiness(), fresh_memory(), realtime(), cpu_latency()]);
+    let one_shard_each = Options { count, pin: Pinning::IfCpusFilled, ..Options::default() };
+    findings.extend(super::check_cpus::inspect(&one_shard_each));
     findings.extend(super::check_latency::inspect(Path::new("/"), None));
     findings
 }
@@ -256,8 +261,7 @@ fn locked_memory() -> Finding {
     }
 }
 
-fn cpus() -> Finding {
-    let count = std::thread::available_parallelism().map_or(1, usize::from);
+fn cpus(count: usize) -> Finding {
     let governor = read("/sys/devices/system/cpu/cpu0/cpufreq/scaling_governor");
     match governor.as_deref() {
         Some("powersave") => advice(

@@ -60,6 +60,7 @@ fn inspect_prepared(Prepared { context, options }: Prepared) -> Vec<Finding> {
     findings.extend(
         optional::check_ports(&context, is_running).err().map(|text| fatal("listeners", text)),
     );
+    findings.extend(super::check_cpus::inspect(&options));
     if config.is_tuned_for_latency {
         findings.extend(super::check_latency::inspect(Path::new("/"), Some(&options)));
     }

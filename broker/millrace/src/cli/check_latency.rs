@@ -9,6 +9,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use runtime::cpus::{CpuPlan, Cpus, Topology, format_list, isolated_cpus, parse_list};
 use runtime::shards::{CpuLatency, Options, Pinning};
 
 use super::check::{Finding, advice, good, read};
@@ -16,27 +17,24 @@ use super::check::{Finding, advice, good, read};
 const SUBJECT: &str = "latency tuning";
 /// The longest exit from an idle state that is small against a request.
 const WAKE_UP_MAX: Duration = Duration::from_micros(10);
-/// More than any kernel supports.
-const CPUS_MAX: usize = 1 << 16;
 
-type Cpus = BTreeSet<usize>;
 /// What is as it should be, or else what is not and its remedy.
 type Verdict = Result<String, String>;
 
 /// The findings for shards with these options, or by default for one shard on each allowed CPU.
 pub(super) fn inspect(root: &Path, options: Option<&Options>) -> Vec<Finding> {
     let status = read(root.join("proc/self/status")).unwrap_or_default();
-    let allowed = status.lines().find_map(|line| parse(line.strip_prefix("Cpus_allowed_list:")?));
+    let allowed =
+        status.lines().find_map(|line| parse_list(line.strip_prefix("Cpus_allowed_list:")?));
     let Some(allowed) = allowed.filter(|cpus| !cpus.is_empty()) else {
         return vec![advice(SUBJECT, "unknown: /proc/self/status does not list the allowed CPUs")];
     };
-    let (count, pin) = options.map_or((allowed.len(), Pinning::Always), |it| (it.count, it.pin));
-    let pinned = pin.cpus(count, &Vec::from_iter(allowed.iter().copied()));
-    let is_pinned = !pinned.is_empty();
-    let host = Host { root, cpus: if is_pinned { pinned.into_iter().collect() } else { allowed } };
+    let filled = Options { count: allowed.len(), pin: Pinning::Always, ..Options::default() };
+    let plan = CpuPlan::new(&Topology::read(root, &allowed), options.unwrap_or(&filled));
+    let host = Host { root, cpus: plan.shards.into_iter().flat_map(|it| it.shard).collect() };
     let bound = options.map_or(CpuLatency::WhileWriting, |it| it.cpu_latency);
     let verdicts = [
-        ("isolated cores", host.isolation(is_pinned)),
+        ("isolated cores", host.isolation(plan.is_pinned)),
         ("interrupts", host.interrupts()),
         ("idle states", host.idle_states(bound)),
         ("governor", host.governor()),
@@ -56,7 +54,7 @@ struct Host<'a> {
 
 impl Host<'_> {
     fn list(&self, path: impl AsRef<Path>) -> Option<Cpus> {
-        parse(&read(self.root.join(path))?)
+        parse_list(&read(self.root.join(path))?)
     }
 
     fn cpu_dir(&self, cpu: usize) -> PathBuf {
@@ -67,16 +65,20 @@ impl Host<'_> {
         const REMEDY: &str = "boot with `isolcpus=managed_irq,domain,CPUS`, and run the node and \
                               this check on those CPUs (`CPUAffinity=`, `taskset`)";
         if !is_pinned {
-            return Err("the shards are not pinned; allow the node one CPU for each shard".into());
+            return Err(
+                "the shards are not pinned; set millrace.shards.pin=true, with a CPU for each"
+                    .into(),
+            );
         }
-        let Some(mut isolated) = self.list("sys/devices/system/cpu/isolated") else {
+        let Some(isolated) = isolated_cpus(self.root) else {
             return Err("unknown, because /sys/devices/system/cpu/isolated cannot be read".into());
         };
-        isolated.extend(self.list("sys/fs/cgroup/cpuset.cpus.isolated").unwrap_or_default());
         let shared = &self.cpus - &isolated;
         match shared.is_empty() {
-            true => Ok(format!("the shards have CPUs {} to themselves", show(&self.cpus))),
-            false => Err(format!("other programs may run on CPUs {}; {REMEDY}", show(&shared))),
+            true => Ok(format!("the shards have CPUs {} to themselves", format_list(&self.cpus))),
+            false => {
+                Err(format!("other programs may run on CPUs {}; {REMEDY}", format_list(&shared)))
+            }
         }
     }
 
@@ -103,7 +105,7 @@ impl Host<'_> {
             (_, false) => Err(format!(
                 "numbers {} go to the shards' CPUs; boot with `irqaffinity=` and the other CPUs, and \
                  keep irqbalance from moving them back",
-                show(&misplaced)
+                format_list(&misplaced)
             )),
         }
     }
@@ -154,27 +156,6 @@ impl Host<'_> {
 fn subdirectories(dir: &Path) -> Vec<PathBuf> {
     let entries = fs::read_dir(dir).into_iter().flatten().flatten();
     entries.map(|entry| entry.path()).filter(|path| path.is_dir()).collect()
-}
-
-/// Reads the kernel's list format, such as `0-3,8`.
-fn parse(text: &str) -> Option<Cpus> {
-    let mut cpus = Cpus::new();
-    for range in text.trim().split_terminator(',') {
-        let (first, last) = range.split_once('-').unwrap_or((range, range));
-        let number = |text: &str| text.parse().ok().filter(|cpu: &usize| *cpu < CPUS_MAX);
-        cpus.extend(number(first)?..=number(last)?);
-    }
-    Some(cpus)
-}
-
-/// The inverse of [`parse`].
-fn show(numbers: &BTreeSet<usize>) -> String {
-    let numbers = Vec::from_iter(numbers.iter().copied());
-    let range = |run: &[usize]| match run {
-        [first, .., last] => format!("{first}-{last}"),
-        _ => run[0].to_string(),
-    };
-    numbers.chunk_by(|one, next| one + 1 == *next).map(range).collect::<Vec<_>>().join(",")
 }
 
 #[cfg(test)]
@@ -266,6 +247,7 @@ mod tests {
         {
             assert_eq!(advice_for(&host, Some(&fine)), [""; 0]);
         }
+        let host: [&[_]; 2] = [&TUNED, &[("cpu/isolated", "3")]];
         let unpinned = advice_for(&host, Some(&options(1, Pinning::IfCpusFilled, awake)));
         assert!(unpinned.concat().contains("not pinned"), "{unpinned:?}");
     }

@@ -4,6 +4,7 @@ mod args;
 mod audit_log;
 mod check;
 mod check_config;
+mod check_cpus;
 mod check_latency;
 mod config_file;
 mod data_directory;

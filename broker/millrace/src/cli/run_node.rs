@@ -143,11 +143,14 @@ fn run(mut config: NodeConfig) -> Result<(), String> {
     let _locks = lock_all(&mut config)?;
     optional::check_data(&config)?;
     super::audit_log::install(&config.access.audit)?;
-    let Prepared { context, options } = startup::prepare(config, |setup| {
+    let Prepared { context, mut options } = startup::prepare(config, |setup| {
         setup.on_ready = announce;
         logs::attach(setup);
     })?;
     logs::log_start(&context);
+    let cpus = options.cpu_plan();
+    cpus.confine_side_threads();
+    options.cpus = Some(cpus);
     let addresses = &context.setup.addresses;
     if context.memory.is_tight() {
         runtime::memory::prefer_small_footprint();

@@ -64,7 +64,7 @@ fn the_base_uri_is_that_of_the_proxy_unless_the_node_has_a_url_of_its_own() {
 }
 
 #[test]
-fn the_threads_of_the_http_ports_keep_off_the_cpu_of_a_polling_shard() {
+fn side_threads_and_helpers_keep_off_the_cpu_of_a_polling_shard() {
     if rustix::thread::sched_getaffinity(None).unwrap().count() < 2 {
         return testkit::skip("it needs two CPUs");
     }
@@ -88,6 +88,10 @@ fn the_threads_of_the_http_ports_keep_off_the_cpu_of_a_polling_shard() {
         cpus
     };
     // glommio's blocking pool has its shard's name, and is not pinned.
-    let (shard, http) = (cpus_of("shard-", cfg!(feature = "glommio")), cpus_of("http", false));
-    assert!(shard.len() == 1 && !http.is_empty() && http.is_disjoint(&shard), "{shard:?} {http:?}");
+    let shard = cpus_of("shard-", cfg!(feature = "glommio"));
+    assert_eq!(shard.len(), 1);
+    for name in ["http", "log", "millrace", "commit", "helper"] {
+        let cpus = cpus_of(name, false);
+        assert!(!cpus.is_empty() && cpus.is_disjoint(&shard), "{shard:?}, {name} on {cpus:?}");
+    }
 }

@@ -9,6 +9,8 @@
 //! Files, limits and mailboxes come from `src/linux`. File operations use a separate io_uring ring,
 //! in addition to glommio's three.
 
+#[path = "../linux/affinity.rs"]
+pub mod affinity;
 #[path = "../linux/blocking.rs"]
 pub mod blocking;
 #[path = "../linux/commit_thread.rs"]

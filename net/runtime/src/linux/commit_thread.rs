@@ -20,8 +20,9 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
+use super::affinity::SHARD_CPUS;
 use super::completion::{Completer, completion_pair};
-use super::queue::{Receiver, Sender, start_worker};
+use super::queue::{Receiver, Sender, start_worker_on};
 use super::realtime;
 use super::syscalls;
 use super::time::now_ns;
@@ -57,7 +58,8 @@ type Written = (io::Result<()>, u64);
 impl CommitThread {
     /// Starts the thread.
     pub fn start() -> io::Result<CommitThread> {
-        let requests = start_worker("commit", serve)?;
+        let cpus = SHARD_CPUS.with_borrow(|it| it.commit.clone());
+        let requests = start_worker_on(cpus, "commit", serve)?;
         Ok(CommitThread {
             requests,
             latency_ns: Cell::new(INLINE_NS_MAX * LATENCY_WEIGHT),

@@ -15,7 +15,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering, fence};
 use std::task::{Context, Poll, Wake, Waker};
 
-use super::limits::HELPER_CPUS;
+use super::affinity::SHARD_CPUS;
 use super::queue::Queue;
 use super::reactor::{Poller, Reactor};
 use super::realtime::Realtime;
@@ -411,7 +411,7 @@ impl Executor {
     /// Spins until an event arrives (true) or the spin time is over, and keeps `now` current.
     fn spin(&self, reactor: &Reactor, now: &mut u64) -> bool {
         let is_committing = Shard::with(|it| it.is_some_and(|it| it.threads.commit.is_busy()));
-        let shares_cpu = is_committing && HELPER_CPUS.with_borrow(Vec::is_empty);
+        let shares_cpu = is_committing && SHARD_CPUS.with_borrow(|it| it.commit == it.shard);
         let next = self.timers.next_ns();
         let end = next.min(*now + self.spin_ns);
         while *now < end {

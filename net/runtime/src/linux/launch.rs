@@ -8,8 +8,8 @@ use std::sync::mpsc;
 
 use futures_lite::future;
 
+use super::affinity::SHARD_CPUS;
 use super::cpu_latency::{LatencyBound, SyncedWrites};
-use super::limits;
 use super::mailbox::Mailbox;
 use crate::embedding::{self, Embedding};
 use crate::shards::{self, Context, IoBackend, Options, ShardId, StartError};
@@ -48,25 +48,20 @@ where
     Fut: Future<Output = ()> + 'static,
 {
     let mut cpu_latency = LatencyBound::new(opts)?;
-    let allowed = limits::allowed_cpus().unwrap_or_default();
-    let cpus = opts.pin.cpus(opts.count, &allowed);
-    // A shard that sleeps leaves its own CPU to its helpers, which is the quickest to wake.
-    let spare =
-        if opts.spin.is_zero() { Vec::new() } else { opts.pin.spare_cpus(opts.count, &allowed) };
+    let plan = opts.cpu_plan();
     let (report, reports) = mpsc::channel();
     let (mut threads, mut signals) = (Vec::new(), Vec::new());
     let mut started = Ok(());
     for (index, mailbox) in Mailbox::mesh(opts.count).into_iter().enumerate() {
         let id = index as u16;
-        let setup =
-            Setup { id, cpu: cpus.get(index).copied(), writes: cpu_latency.writes_of(index) };
+        let setup = Setup { id, cpu: plan.pinned_cpu(index), writes: cpu_latency.writes_of(index) };
         let (go, wait) = mpsc::channel::<()>();
         let name = format!("{}-{index}", opts.name);
         let (opts, prepare) = (opts.clone(), prepare.clone());
-        let (main, report, spare) = (main.clone(), report.clone(), spare.clone());
+        let (main, report, cpus) = (main.clone(), report.clone(), plan.shards[index].clone());
         let spawned = embedding::spawn_thread(name, move || {
             let _abort = AbortOnPanic;
-            limits::HELPER_CPUS.set(spare);
+            SHARD_CPUS.set(cpus);
             let prepared = embedding::contain(|| prepare(&opts, setup));
             let shard = match prepared.unwrap_or_else(|| Err(shard_error(id, "it panicked"))) {
                 Ok(shard) => shard,

@@ -1,7 +1,4 @@
-//! Resource limits and CPU affinity of the process.
-
-use std::cell::RefCell;
-use std::io;
+//! Resource limits of the process.
 
 use crate::shards::StartError;
 
@@ -43,42 +40,4 @@ fn get_limit(resource: libc::__rlimit_resource_t) -> libc::rlimit {
     // SAFETY: `limit` is valid for writing; the resources asked for exist.
     unsafe { libc::getrlimit(resource, &mut limit) };
     limit
-}
-
-thread_local! {
-    /// The CPUs for the threads that this shard starts. Without any, they inherit the shard's.
-    pub(super) static HELPER_CPUS: RefCell<Vec<usize>> = const { RefCell::new(Vec::new()) };
-}
-
-/// The set of some of the [`allowed_cpus`].
-pub(super) fn cpu_set(cpus: &[usize]) -> libc::cpu_set_t {
-    // SAFETY: an all-zero cpu_set_t is valid, and the CPUs were found in one.
-    unsafe {
-        let mut set: libc::cpu_set_t = std::mem::zeroed();
-        cpus.iter().for_each(|cpu| libc::CPU_SET(*cpu, &mut set));
-        set
-    }
-}
-
-/// Binds this thread to some CPUs.
-pub(super) fn pin(cpus: &[usize]) -> io::Result<()> {
-    let set = cpu_set(cpus);
-    // SAFETY: `set` is valid for reading its size.
-    if unsafe { libc::sched_setaffinity(0, size_of_val(&set), &set) } != 0 {
-        return Err(io::Error::last_os_error());
-    }
-    Ok(())
-}
-
-/// The CPUs this process may run on.
-pub(super) fn allowed_cpus() -> io::Result<Vec<usize>> {
-    // SAFETY: an all-zero cpu_set_t is valid.
-    let mut set: libc::cpu_set_t = unsafe { std::mem::zeroed() };
-    // SAFETY: `set` is valid for writing its size.
-    if unsafe { libc::sched_getaffinity(0, size_of_val(&set), &mut set) } != 0 {
-        return Err(io::Error::last_os_error());
-    }
-    let all = 0..libc::CPU_SETSIZE as usize;
-    // SAFETY: every index is below CPU_SETSIZE.
-    Ok(all.filter(|&cpu| unsafe { libc::CPU_ISSET(cpu, &set) }).collect())
 }

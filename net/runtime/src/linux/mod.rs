@@ -5,6 +5,7 @@
 //! Without it, epoll does the waiting (`reactor.rs`) and threads do the file operations
 //! (`file_io.rs`). `src/glommio` shares everything but the executor.
 
+pub mod affinity;
 pub mod direct_file;
 pub mod drives;
 pub mod file;

@@ -12,6 +12,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicPtr, Ordering};
 use std::thread::{self, Thread};
 
+use super::affinity::{SHARD_CPUS, confine_thread};
+use crate::cpus::Cpus;
 use crate::embedding::{self, Embedding};
 
 /// Values that were pushed and not taken yet.
@@ -154,19 +156,23 @@ pub(super) fn start_worker<T: Send + 'static>(
     name: &str,
     work: impl FnOnce(Receiver<T>) + Send + 'static,
 ) -> std::io::Result<Sender<T>> {
+    start_worker_on(SHARD_CPUS.with_borrow(|it| it.helpers.clone()), name, work)
+}
+
+/// Like [`start_worker`], on `cpus` instead of the CPUs of the shard's helpers.
+pub(super) fn start_worker_on<T: Send + 'static>(
+    cpus: Cpus,
+    name: &str,
+    work: impl FnOnce(Receiver<T>) + Send + 'static,
+) -> std::io::Result<Sender<T>> {
     let channel = Arc::new(Channel {
         queue: Queue::new(),
         is_closed: AtomicBool::new(false),
         is_disconnected: AtomicBool::new(false),
     });
     let receiver = Receiver { channel: Arc::clone(&channel), taken: Taken::default() };
-    let cpus = super::limits::HELPER_CPUS.with_borrow(Vec::clone);
     let thread = embedding::spawn_thread(name.to_owned(), move || {
-        if !cpus.is_empty()
-            && let Err(error) = super::limits::pin(&cpus)
-        {
-            tracing::warn!(%error, "failed to move a helper thread off its shard's CPU");
-        }
+        confine_thread(&cpus);
         work(receiver);
     })?;
     let worker = thread.thread().clone();

@@ -10,7 +10,7 @@ use std::task::{Context, Poll};
 
 use io_uring::{IoUring, cqueue, opcode, types};
 
-use super::super::limits;
+use super::super::affinity;
 use super::{COMPLETIONS, Kept, Operation, Ring, SUBMISSIONS, Slot, Watch};
 
 /// Marks entries whose completion is ignored.
@@ -43,9 +43,9 @@ impl Ring {
             Err(e) if e.raw_os_error() == Some(libc::ENOMEM) => build(COMPLETIONS)?,
             built => built?,
         };
-        let cpus = limits::HELPER_CPUS.with_borrow(Vec::clone);
+        let cpus = affinity::SHARD_CPUS.with_borrow(|it| it.ring_workers.clone());
         if !cpus.is_empty()
-            && let Err(error) = uring.submitter().register_iowq_aff(&limits::cpu_set(&cpus))
+            && let Err(error) = uring.submitter().register_iowq_aff(&affinity::cpu_set(&cpus))
         {
             tracing::debug!(%error, "failed to move the ring's workers off the shard's CPU");
         }

@@ -11,7 +11,7 @@ use super::launch::{Prepared, Setup, launch, requested_backend, shard_error};
 use super::reactor::Reactor;
 use super::ring::Ring;
 use super::shard::Shard;
-use super::{io_uring_probe, limits, realtime};
+use super::{affinity, io_uring_probe, limits, realtime};
 use crate::shards::{Context, IoBackend, Options, StartError};
 
 pub fn run<M, F, Fut>(opts: Options, main: F) -> Result<(), StartError>
@@ -68,12 +68,7 @@ fn prepare(
     priority: u8,
 ) -> Result<Rc<Shard>, StartError> {
     let id = setup.id;
-    // The CPU set may have changed since it was read.
-    if let Some(cpu) = setup.cpu
-        && let Err(error) = limits::pin(&[cpu])
-    {
-        tracing::warn!(%error, "failed to pin shard {id} to CPU {cpu}; it runs unpinned");
-    }
+    affinity::confine_thread(&setup.cpu.into_iter().collect());
     let reactor = match backend {
         IoBackend::Epoll => Reactor::Epoll(Epoll::new().map_err(|e| shard_error(id, e))?),
         _ => Reactor::IoUring(Rc::new(Ring::for_executor().map_err(io_uring_probe::explain)?)),

@@ -1,6 +1,7 @@
 //! Runs the probes of `host_probe` and the WAL's two write paths the way a node would use the host.
 //! Every function blocks, on a hung drive without limit.
 
+use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::sync::mpsc;
 use std::time::Duration;
@@ -8,7 +9,7 @@ use std::{io, panic, thread};
 
 use host_probe::{Limit, PAGE_BYTES, Pauses, SYNC_INTERVAL, ScratchFile};
 use runtime::fs::{AlignedBuf, DirectFile, WriteBackend};
-use runtime::shards::{self, CpuLatency, IoBackend, Options, Pinning, StartError};
+use runtime::shards::{self, CpuLatency, IoBackend, Options, StartError};
 use runtime::time::Instant;
 
 use super::directory::Site;
@@ -29,17 +30,15 @@ pub(super) struct Placement {
     /// The options of one shard, with a definite I/O backend.
     shard: Options,
     shards: usize,
-    /// The CPU of each shard; empty if shards are not pinned.
+    /// The CPUs of the shards; empty if shards are not pinned.
     pinned: Vec<usize>,
-    spare: Vec<usize>,
 }
 
 impl Placement {
     pub fn of(node: &Options) -> Result<Placement, StartError> {
-        let allowed = host_probe::allowed_cpus().unwrap_or_default();
-        let pinned = node.pin.cpus(node.count, &allowed);
-        let pin = if pinned.is_empty() { Pinning::Never } else { Pinning::Always };
-        let mut shard = Options { count: 1, pin, ..node.clone() };
+        let plan = node.cpu_plan();
+        let pinned = BTreeSet::from_iter((0..node.count).filter_map(|it| plan.pinned_cpu(it)));
+        let mut shard = Options { count: 1, cpus: Some(plan), ..node.clone() };
         start_error(shard.clone()).map_or(Ok(()), Err)?;
         let if_granted = |wanted: Options| start_error(wanted.clone()).is_none().then_some(wanted);
         if shard.io_backend == IoBackend::Auto {
@@ -52,8 +51,7 @@ impl Placement {
             let cpu_latency = CpuLatency::AtMost(Duration::ZERO);
             shard = if_granted(Options { cpu_latency, ..shard.clone() }).unwrap_or(shard);
         }
-        let spare = node.pin.spare_cpus(node.count, &allowed);
-        Ok(Placement { shard, shards: node.count, pinned, spare })
+        Ok(Placement { shard, shards: node.count, pinned: Vec::from_iter(pinned) })
     }
 
     /// Polls on the CPUs of all shards at once.
@@ -81,14 +79,7 @@ impl Placement {
             let (work, sender) = (work(), sender.clone());
             async move { drop(sender.send(work.await)) }
         };
-        // Like a node, this runs unpinned if pinning is denied.
-        let pin = |cpus: &[usize]| drop(host_probe::pin_to(&[cpus, &self.spare].concat()));
-        self.pinned.get(..1).into_iter().for_each(pin);
-        let ended = shards::run(self.shard.clone(), main);
-        if !self.pinned.is_empty() {
-            pin(&self.pinned);
-        }
-        ended.map_err(io::Error::other)?;
+        shards::run(self.shard.clone(), main).map_err(io::Error::other)?;
         result.try_recv().map_err(io::Error::other)?
     }
 }
