@@ -224,7 +224,8 @@ fn a_busy_port_is_named() {
 #[test]
 fn check_reads_the_host_and_prints_lines_or_json() {
     let (_, lines) = output(millrace().args(["check", "--data", "/tmp"]));
-    for subject in ["kernel", "io_uring", "open files", "locked memory", "file system"] {
+    for subject in ["kernel", "io_uring", "open files", "locked memory", "file system", "cpu plan"]
+    {
         assert!(lines.contains(subject), "{lines}");
     }
     let (_, json) = output(millrace().args(["check", "-o", "json"]));

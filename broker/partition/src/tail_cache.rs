@@ -11,11 +11,12 @@
 use std::collections::VecDeque;
 
 use bytes::Bytes;
+use runtime::task::{FREES_PER_STEP, drop_sliced};
 
 /// A read looks at this many of the newest batches before it searches all of them.
 const RECENT_BATCHES: usize = 16;
 
-/// The most flushed batches that a partition keeps. Growing or clearing the queue takes time in
+/// The most flushed batches that a partition keeps. Growing or trimming the queue takes time in
 /// proportion, during which the shard does nothing else.
 const FLUSHED_BATCHES_MAX: usize = 1 << 18;
 
@@ -24,7 +25,7 @@ const FLUSHED_BATCHES_MAX: usize = 1 << 18;
 const BATCH_OVERHEAD_BYTES: usize = 2 * size_of::<TailBatch>() + 48;
 
 /// The memory of a batch of `bytes` in the cache. All sizes but those of reads are in this measure.
-pub fn cached_bytes(bytes: usize) -> usize {
+pub const fn cached_bytes(bytes: usize) -> usize {
     bytes + BATCH_OVERHEAD_BYTES
 }
 
@@ -182,22 +183,17 @@ impl TailCache {
 
     /// Drops flushed batches from the front until `bytes` are freed. Returns the bytes freed.
     pub(crate) fn evict(&mut self, bytes: usize) -> usize {
-        let mut freed = 0;
-        while freed < bytes && self.flushed > 0 {
-            freed += self.pop_front();
+        let (mut count, mut freed) = (0, 0);
+        while freed < bytes && count < self.flushed {
+            freed += cached_bytes(self.batches[count].bytes.len());
+            count += 1;
         }
-        self.shrink();
-        freed
+        self.drop_oldest(count)
     }
 
     /// Drops batches that lie wholly below the new log start; returns the bytes freed.
     pub(crate) fn trim(&mut self, log_start_offset: i64) -> usize {
-        let mut freed = 0;
-        while self.batches.front().is_some_and(|b| b.last_offset < log_start_offset) {
-            freed += self.pop_front();
-        }
-        self.shrink();
-        freed
+        self.drop_oldest(self.position(log_start_offset))
     }
 
     /// Drops all batches, flushed or not. Returns the bytes freed.
@@ -205,17 +201,24 @@ impl TailCache {
         std::mem::take(self).bytes
     }
 
-    fn pop_front(&mut self) -> usize {
-        let Some(b) = self.batches.pop_front() else {
-            return 0;
-        };
-        let bytes = cached_bytes(b.bytes.len());
-        self.bytes -= bytes;
-        if self.flushed > 0 {
-            self.flushed -= 1;
-            self.flushed_bytes -= bytes;
+    /// Returns the bytes freed.
+    fn drop_oldest(&mut self, count: usize) -> usize {
+        let size = |batch: &TailBatch| cached_bytes(batch.bytes.len());
+        let freed = self.batches.range(..count).map(size).sum();
+        self.bytes -= freed;
+        self.flushed = self.flushed.saturating_sub(count);
+        self.flushed_bytes = self.flushed_bytes.saturating_sub(freed);
+        // Of many batches, the smaller part moves to a new queue.
+        if count <= FREES_PER_STEP {
+            self.batches.drain(..count);
+        } else if count <= self.batches.len() / 2 {
+            drop_sliced(self.batches.drain(..count).collect());
+        } else {
+            let kept = self.batches.split_off(count);
+            drop_sliced(std::mem::replace(&mut self.batches, kept));
         }
-        bytes
+        self.shrink();
+        freed
     }
 
     /// Otherwise every partition would keep the capacity of its largest burst.
@@ -223,6 +226,12 @@ impl TailCache {
         if self.batches.len() <= self.batches.capacity() / 4 {
             self.batches.shrink_to(2 * self.batches.len());
         }
+    }
+}
+
+impl Drop for TailCache {
+    fn drop(&mut self) {
+        drop_sliced(std::mem::take(&mut self.batches));
     }
 }
 
@@ -303,5 +312,18 @@ mod tests {
         assert!(c.batches.capacity() <= 40, "{}", c.batches.capacity());
         c.trim(20_000);
         assert_eq!((c.batches.capacity(), c.bytes()), (0, 0));
+    }
+
+    #[test]
+    fn trimming_any_number_of_batches_keeps_the_others_and_their_sizes() {
+        for count in [0, 256, 257, 500, 501, 900, 1_000] {
+            let mut c = cache(1_000);
+            c.mark_flushed(2 * 800);
+            assert_eq!(c.trim(2 * count as i64), count * cached_bytes(10));
+            assert_eq!(c.start(), (count < 1_000).then_some(2 * count as i64));
+            let unflushed = 200.min(1_000 - count);
+            assert_eq!(c.iter_unflushed().count(), unflushed);
+            assert_eq!(c.unflushed_bytes(), unflushed * cached_bytes(10));
+        }
     }
 }

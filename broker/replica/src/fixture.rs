@@ -213,6 +213,14 @@ pub fn on_a_shard_in<F>(dir: &Path, test: fn(Bench) -> F)
 where
     F: Future<Output = ()> + 'static,
 {
+    on_a_shard_with(runtime::shards::Options::default(), dir, test);
+}
+
+/// Like [`on_a_shard_in`], on a shard with these options.
+pub fn on_a_shard_with<F>(options: runtime::shards::Options, dir: &Path, test: fn(Bench) -> F)
+where
+    F: Future<Output = ()> + 'static,
+{
     let (path, done) = (dir.to_path_buf(), Arc::new(AtomicBool::new(false)));
     let finished = done.clone();
     let main = move |context: Context<Message>| {
@@ -222,7 +230,7 @@ where
             finished.store(true, Ordering::Release);
         }
     };
-    runtime::shards::run(runtime::shards::Options::default(), main).unwrap();
+    runtime::shards::run(options, main).unwrap();
     assert!(done.load(Ordering::Acquire));
 }
 

@@ -3,7 +3,7 @@
 use std::io;
 use std::time::{Duration, Instant};
 
-use rustix::thread::{CpuSet, sched_getaffinity, sched_setaffinity};
+use rustix::thread::{CpuSet, sched_setaffinity};
 
 /// Interrupts are shorter, so a gap of this length means that the thread lost its CPU.
 const PAUSE_MIN: Duration = Duration::from_micros(250);
@@ -42,12 +42,6 @@ impl Pauses {
     pub fn share(&self) -> f64 {
         self.total.div_duration_f64(self.observed.max(PAUSE_MIN))
     }
-}
-
-/// The CPUs that this thread may run on.
-pub fn allowed_cpus() -> io::Result<Vec<usize>> {
-    let set = sched_getaffinity(None)?;
-    Ok((0..CpuSet::MAX_CPU).filter(|cpu| set.is_set(*cpu)).collect())
 }
 
 /// Pins the calling thread, and with it the threads and processes that it starts.

@@ -7,6 +7,6 @@ mod cpu;
 mod drive;
 mod scratch_file;
 
-pub use cpu::{Pauses, allowed_cpus, pin_to};
+pub use cpu::{Pauses, pin_to};
 pub use drive::{Limit, SYNC_INTERVAL, SyncedWrite, bandwidth, synced_writes};
 pub use scratch_file::{PAGE_BYTES, ScratchFile};

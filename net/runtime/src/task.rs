@@ -1,5 +1,6 @@
 //! Tasks of a shard: spawned on the shard that runs, never moved to another.
 
+use std::collections::VecDeque;
 use std::future::Future;
 use std::pin::Pin;
 use std::task::{Context, Poll};
@@ -101,6 +102,23 @@ pub async fn collect_sliced<T, C: Default + Extend<T>>(items: impl IntoIterator<
         yield_if_slice_used().await;
     }
     collected
+}
+
+/// The most buffers that are freed without a check of the time slice.
+pub const FREES_PER_STEP: usize = 256;
+
+/// Drops `items`, for a caller that cannot yield. More than [`FREES_PER_STEP`] are left to a new
+/// task, which keeps the time slice. Outside a task of the built-in executor, all are dropped now.
+pub fn drop_sliced<T: 'static>(items: VecDeque<T>) {
+    if items.len() > FREES_PER_STEP && world::task::can_spawn_in_drop() {
+        let free = async move {
+            for item in items {
+                drop(item);
+                yield_if_slice_used().await;
+            }
+        };
+        spawn(Class::Latency, free).detach();
+    }
 }
 
 /// Runs a computation of milliseconds, such as an assignor, on the shard's low-priority compute

@@ -14,6 +14,8 @@ mod files;
 mod host_limits;
 #[cfg(not(simulation))]
 mod shards;
+#[cfg(not(any(simulation, feature = "glommio")))]
+mod slices;
 #[cfg(not(simulation))]
 mod sockets;
 mod support;

@@ -118,6 +118,7 @@ fn truncate<W: FrameLog>(shard: &RaftShard<W>, group: RaftGroupId) {
     let flushed = std::collections::BTreeMap::from([(group, status.delivered)]);
     if let Ok(checkpoint) = shard.checkpoint(&flushed) {
         shard.checkpointed(&checkpoint);
+        shard.finish_truncation(&checkpoint).await;
     }
 }
 

@@ -47,9 +47,7 @@ impl<W: FrameLog> RaftShard<W> {
         let result = poll_fn(|context| {
             let committed = commit.as_mut().poll(context);
             if committed.is_pending() {
-                if !self.wal.may_block() {
-                    let Poll::Pending = staging.as_mut().poll(context);
-                }
+                let Poll::Pending = staging.as_mut().poll(context);
                 let Poll::Pending = prompt_notices.as_mut().poll(context);
                 let Poll::Pending = delayed_notices.as_mut().poll(context);
             }

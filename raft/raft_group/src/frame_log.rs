@@ -21,8 +21,8 @@ pub trait FrameLog {
         self.write_queued()
     }
 
-    /// Whether frames are staged with `stage`, and not with `stage_beside`. Once false, it stays so.
-    fn may_block(&self) -> bool;
+    /// Whether to call `stage` now, and not `stage_beside`. False while `stage_beside` runs.
+    fn may_stage_inline(&self) -> bool;
 
     /// Writes all sealed frames to the page cache, so that they survive a process crash. Returns
     /// false if that is not possible now.
@@ -48,8 +48,8 @@ impl FrameLog for Wal {
         Wal::write_queued_alone(self)
     }
 
-    fn may_block(&self) -> bool {
-        Wal::may_block(self)
+    fn may_stage_inline(&self) -> bool {
+        Wal::may_stage_inline(self)
     }
 
     fn stage(&self) -> bool {

@@ -9,11 +9,14 @@
 //! increase with the index.
 
 use std::collections::VecDeque;
+use std::mem;
+use std::ops::RangeInclusive;
 
 use bytes::Bytes;
 use local_store::wal::WalPosition;
 use raft::eraftpb::{self, EntryType};
 use raft::{GetEntriesContext, RaftState, Storage, StorageError};
+use runtime::task::{FREES_PER_STEP, drop_sliced};
 
 use crate::group_snapshot::descriptor;
 use crate::{EntryKind, HardState, LogStart, Membership, RaftIndex, Term};
@@ -120,6 +123,8 @@ pub(crate) struct GroupLog {
     entries: VecDeque<LogEntry>,
     /// Payloads up to this index are released.
     released_to: u64,
+    /// The entries that the steps of an unfinished truncation have dropped.
+    truncated: usize,
     memory_bytes: usize,
     /// The applied index and its membership, which are offered as a snapshot to lagging replicas.
     applied: u64,
@@ -134,6 +139,7 @@ impl GroupLog {
             start_index: start.index.0,
             start_term: start.term.0,
             released_to: 0,
+            truncated: 0,
             memory_bytes: entries.iter().map(LogEntry::memory_bytes).sum(),
             entries,
             applied: start.index.0,
@@ -171,25 +177,25 @@ impl GroupLog {
 
     /// Drops all entries and restarts the log after `start`.
     pub fn reset_to(&mut self, start: &LogStart) {
-        self.entries.clear();
+        drop_sliced(mem::take(&mut self.entries));
+        self.truncated = 0;
         self.memory_bytes = 0;
         self.released_to = 0;
         (self.start_index, self.start_term) = (start.index.0, start.term.0);
         (self.applied, self.membership) = (start.index.0, start.membership.clone());
     }
 
-    /// The lowest index such that all entries after it take at most `bytes_max` of memory.
+    /// The lowest index such that all entries after it take at most `bytes_max` of memory, but at
+    /// most one step past the released payloads.
     pub fn index_within(&self, bytes_max: usize) -> u64 {
         let mut bytes = self.memory_bytes;
         let mut index = self.start_index;
-        for entry in &self.entries {
+        for at in self.next_release(u64::MAX) {
             if bytes <= bytes_max {
                 break;
             }
-            index += 1;
-            if index > self.released_to {
-                bytes -= entry.memory_bytes();
-            }
+            index = at;
+            bytes -= self.entry(at).map_or(0, LogEntry::memory_bytes);
         }
         index
     }
@@ -214,14 +220,23 @@ impl GroupLog {
 
     /// Frees the payloads up to and including `index`, keeping terms and positions. `raft` then
     /// treats those entries as compacted and can no longer send them.
-    pub fn release_payloads(&mut self, index: u64) {
-        let last = index.min(self.last_index_known());
-        for index in self.released_to.max(self.start_index) + 1..=last {
+    ///
+    /// Frees at most [`FREES_PER_STEP`], and returns whether it freed that many.
+    pub fn release_payloads(&mut self, index: u64) -> bool {
+        let step = self.next_release(index);
+        for index in step.clone() {
             let entry = &mut self.entries[(index - self.start_index - 1) as usize];
             self.memory_bytes -= entry.memory_bytes();
             entry.payload = Bytes::new();
         }
-        self.released_to = self.released_to.max(last);
+        self.released_to = self.released_to.max(*step.end());
+        step.count() == FREES_PER_STEP
+    }
+
+    /// The indexes of the payloads that the next step towards `index` frees.
+    fn next_release(&self, index: u64) -> RangeInclusive<u64> {
+        let released = self.released_to.max(self.start_index);
+        released + 1..=index.min(self.last_index_known()).min(released + FREES_PER_STEP as u64)
     }
 
     /// The entry at `index`, unless its payload was released.
@@ -240,8 +255,16 @@ impl GroupLog {
         self.entries[at] = entry;
     }
 
-    /// Drops all entries up to and including `index`, which must be in the log.
+    /// Whether the last [`GroupLog::truncate_prefix`] stopped at its limit.
+    pub fn is_truncating(&self) -> bool {
+        self.truncated > 0
+    }
+
+    /// Drops the entries up to and including `index`, which must be in the log, but at most
+    /// [`FREES_PER_STEP`].
     pub fn truncate_prefix(&mut self, index: u64) {
+        let earlier = mem::take(&mut self.truncated);
+        let index = index.min(self.start_index + FREES_PER_STEP as u64);
         let Some(entry) = self.entry(index) else {
             return;
         };
@@ -252,8 +275,11 @@ impl GroupLog {
                 self.memory_bytes -= dropped.memory_bytes();
             }
         }
-        if self.entries.capacity() > ENTRIES_KEPT.max(8 * (self.entries.len() + count)) {
-            self.entries.shrink_to(2 * (self.entries.len() + count));
+        let peak = self.entries.len() + earlier + count;
+        if count == FREES_PER_STEP {
+            self.truncated = earlier + count;
+        } else if self.entries.capacity() > ENTRIES_KEPT.max(8 * peak) {
+            self.entries.shrink_to(2 * peak);
         }
         self.start_index = index;
         self.start_term = term;
@@ -270,6 +296,12 @@ impl GroupLog {
     /// The WAL position of the first entry after `index`.
     pub fn position_after(&self, index: RaftIndex) -> Option<WalPosition> {
         self.entry(index.0.max(self.start_index) + 1).map(|entry| entry.position)
+    }
+}
+
+impl Drop for GroupLog {
+    fn drop(&mut self) {
+        drop_sliced(mem::take(&mut self.entries));
     }
 }
 

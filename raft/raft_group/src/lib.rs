@@ -52,6 +52,7 @@ mod replay;
 mod replica_lag;
 mod shard;
 mod shard_report;
+mod shard_retention;
 mod shard_state;
 mod staging;
 mod unwritten;

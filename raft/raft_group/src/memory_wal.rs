@@ -244,7 +244,7 @@ impl FrameLog for MemoryWal {
         .await
     }
 
-    fn may_block(&self) -> bool {
+    fn may_stage_inline(&self) -> bool {
         self.state.borrow().may_block
     }
 

@@ -277,6 +277,8 @@ impl<W: FrameLog> RaftShard<W> {
     /// releases the WAL before [`ShardCheckpoint::release_before`]. Entries that have stayed
     /// uncommitted for long are copied to the end of the WAL, so that a later checkpoint can
     /// release the files they pinned.
+    ///
+    /// Drops a bounded number of entries; [`RaftShard::finish_truncation`] drops the others.
     pub fn checkpointed(&self, checkpoint: &ShardCheckpoint) {
         let mut state = self.state.borrow_mut();
         if state.failed.is_none()
@@ -285,31 +287,6 @@ impl<W: FrameLog> RaftShard<W> {
             state.fail(error);
         }
         self.work.notify_one();
-    }
-
-    /// Frees the payloads of entries up to and including `index` before a checkpoint covers them:
-    /// their batches are in segments, and the WAL has them for recovery. Payloads that another
-    /// member may still need are kept.
-    pub fn release_payloads(&self, raft_group: RaftGroupId, index: RaftIndex) {
-        if let Some((group, _, _)) = self.state.borrow_mut().group_mut(raft_group) {
-            group.release_payloads(index);
-        }
-    }
-
-    /// Like [`RaftShard::release_payloads`] for each of `flushed`, but also frees payloads that
-    /// members outside the ISR need, if the logs of all groups take more than `bytes_max`.
-    pub fn release_excess(&self, flushed: &BTreeMap<RaftGroupId, RaftIndex>, bytes_max: usize) {
-        let mut state = self.state.borrow_mut();
-        let log_bytes = state.stats().log_bytes;
-        if log_bytes <= bytes_max {
-            return;
-        }
-        for (id, index) in flushed {
-            let Some((group, _, _)) = state.group_mut(*id) else { continue };
-            // Every group keeps the same fraction of its log.
-            let own = group.raft.raft_log.store.memory_bytes() as u128;
-            group.release_excess(*index, (own * bytes_max as u128 / log_bytes as u128) as usize);
-        }
     }
 
     /// The payload of an entry that is still in memory.

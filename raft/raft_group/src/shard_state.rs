@@ -337,15 +337,20 @@ impl ShardState {
         Ok(ShardCheckpoint { groups, release_before })
     }
 
+    /// The memory that each group may retain for lagging members after a checkpoint.
+    pub fn peer_log_share(&self) -> usize {
+        let with_peers = self.groups.values().filter(|group| group.has_peers()).count().max(1);
+        let share = (self.options.peer_log_bytes_max / with_peers).max(PEER_LOG_BYTES_MIN);
+        share.min(self.options.peer_log_bytes_max)
+    }
+
     /// See [`crate::RaftShard::checkpointed`].
     pub fn checkpointed<W: FrameLog>(
         &mut self,
         checkpoint: &ShardCheckpoint,
         wal: &W,
     ) -> Result<(), WalError> {
-        let with_peers = self.groups.values().filter(|group| group.has_peers()).count().max(1);
-        let share = (self.options.peer_log_bytes_max / with_peers).max(PEER_LOG_BYTES_MIN);
-        let share = share.min(self.options.peer_log_bytes_max);
+        let share = self.peer_log_share();
         for done in &checkpoint.groups {
             let group = self.groups.get_mut(&done.raft_group);
             let Some(group) = group.filter(|group| group.removed.is_none()) else { continue };

@@ -1,8 +1,8 @@
 //! Early acknowledgements, which wait until their frames are staged in the page cache.
 //!
-//! A shard that may block stages before each dispatch. Any other stages beside its commit loop, one
-//! write at a time. If staging fails or is overtaken by the WAL, the early acknowledgements are
-//! dropped, and the commit acknowledges their entries.
+//! The shard stages before each dispatch if the WAL allows that. Otherwise it stages beside its
+//! commit loop, one write at a time. If staging fails or is overtaken by the WAL, the early
+//! acknowledgements are dropped, and the commit acknowledges their entries.
 
 use std::convert::Infallible;
 use std::mem;
@@ -78,19 +78,25 @@ impl<W: FrameLog> RaftShard<W> {
     /// Stages the frames that early acknowledgements depend on, or has that done beside the shard.
     pub(crate) fn stage(&self) {
         let mut state = self.state.borrow_mut();
-        if !self.wal.may_block() {
-            if state.out.unstaged.is_due {
-                self.staging.notify_one();
-            }
+        if !state.out.unstaged.is_due {
+            return;
+        }
+        if !self.wal.may_stage_inline() {
+            self.staging.notify_one();
         } else if let Some(last) = state.out.begin_staging() {
             state.end_staging(last, Mutant::MemoryNotStaged.is_on() || self.wal.stage());
         }
     }
 
-    /// Stages frames for a shard that must not block.
+    /// Stages frames that the shard must not stage itself.
     pub(crate) async fn run_staging_loop(&self) -> Infallible {
         loop {
             self.staging.notified().await;
+            if self.wal.may_stage_inline() {
+                // Otherwise a steady load would never return to the faster way.
+                self.work.notify_one();
+                continue;
+            }
             let Some(last) = self.state.borrow_mut().out.begin_staging() else { continue };
             let is_staged = Mutant::MemoryNotStaged.is_on() || self.wal.stage_beside().await;
             let mut state = self.state.borrow_mut();

@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::time::Duration;
 
-use local_store::wal::{ReplayPoint, Wal};
+use local_store::wal::{ReplayPoint, Wal, WalOptions};
 
 use crate::scratch::{Image, Scratch, put_image, take_image};
 use crate::wal_crash::{options, read_all, seal};
@@ -155,5 +155,67 @@ fn a_corrupt_last_write_of_an_idle_stream_is_repaired() {
             Wal::start(reader, options()).await.unwrap().settle().await.unwrap();
             assert_eq!(numbers(&corrupt).await, [1, 2]);
         }
+    });
+}
+
+#[test]
+fn a_large_copy_is_staged_beside_the_shard_and_no_write_overtakes_it() {
+    runtime::block_on(async {
+        let scratch = Scratch::new();
+        let (dir, killed) = (scratch.path().join("wal"), scratch.path().join("killed"));
+        let wal = Wal::create(&dir, WalOptions { file_bytes: 4 << 20, ..options() }).await.unwrap();
+        seal(&wal, 1, 511 << 10);
+        assert!(wal.may_stage_inline());
+        seal(&wal, 2, 1 << 10);
+        assert!(!wal.may_stage_inline());
+        wal.settle().await.unwrap();
+        let mut beside = std::pin::pin!(wal.stage_beside());
+        if futures_util::FutureExt::now_or_never(&mut beside).is_none() {
+            wal.write_queued().await.unwrap();
+            assert!(!wal.may_stage_inline());
+            assert!(beside.await);
+        }
+        seal(&wal, 3, 100);
+        wal.settle().await.unwrap();
+        assert!(wal.may_stage_inline() && wal.stage());
+        put_image(&killed, &take_image(&dir).await).await;
+        assert_eq!(numbers(&killed).await, [1, 2, 3]);
+    });
+}
+
+/// Only ext4 has a journal to avoid. Elsewhere this checks just the recovery.
+#[cfg(not(simulation))]
+#[test]
+#[allow(clippy::disallowed_methods, clippy::disallowed_types, reason = "it inspects the host")]
+fn on_ext4_steady_staging_makes_no_write_call_and_is_recovered() {
+    let write_calls = || {
+        let counters = std::fs::read_to_string("/proc/thread-self/io").unwrap_or_default();
+        counters.lines().find(|line| line.starts_with("syscw")).map(str::to_owned)
+    };
+    runtime::block_on(async move {
+        let scratch = Scratch::new();
+        let (dir, killed) = (scratch.path().join("wal"), scratch.path().join("killed"));
+        let wal = Wal::create(&dir, WalOptions { file_bytes: 4 << 20, ..options() }).await.unwrap();
+        wal.protect_last_write();
+        let magic = std::process::Command::new("stat").args(["-fc", "%t"]).arg(&dir).output();
+        let is_ext4 = magic.unwrap().stdout == b"ef53\n";
+        let mut last = 0;
+        loop {
+            last += 1;
+            seal(&wal, last, 100);
+            wal.settle().await.unwrap();
+            let before = write_calls();
+            assert!(wal.stage());
+            if !is_ext4 || write_calls() == before {
+                break;
+            }
+            assert!(last < 50_000, "every frame is staged with a write call");
+            wal.write_queued().await.unwrap();
+        }
+        seal(&wal, last + 1, 100);
+        wal.settle().await.unwrap();
+        assert!(wal.stage_beside().await);
+        put_image(&killed, &take_image(&dir).await).await;
+        assert_eq!(numbers(&killed).await, Vec::from_iter(1..=last + 1));
     });
 }

@@ -250,7 +250,7 @@ impl Applier {
                 }
                 self.extent_queues.entry_committed(&self.wal, committed);
                 self.apply_items(group, &committed.payload, false);
-                if self.is_latency_sensitive(group, &committed.payload) {
+                if self.is_latency_sensitive(&committed.payload) {
                     self.wal.expect_small_commits();
                 }
             }
@@ -270,14 +270,13 @@ impl Applier {
         self.producers.bound_producers();
     }
 
-    /// Whether an entry is small, and begins with a small batch whose sync a client awaits. With
-    /// several voters, so do the consumers of a `memory` topic. Markers and offset commits do not
-    /// count, because bulk loads write them too.
-    fn is_latency_sensitive(&self, group: RaftGroupId, payload: &Bytes) -> bool {
+    /// Whether an entry is small, and begins with a client's small batch. A `memory` batch counts
+    /// too, because it is staged after all frames that the drive has yet to write. Markers and offset
+    /// commits do not count, because bulk loads write them too.
+    fn is_latency_sensitive(&self, payload: &Bytes) -> bool {
         let Some(Ok(item)) = entry::items(payload).next() else { return false };
         let images = self.images.borrow();
         item.kind == ItemKind::Batch
-            && (!item.memory || images.voters(group).len() > 1)
             && payload.len() <= SMALL_ENTRY_BYTES_MAX
             && item.body.len() <= SMALL_BATCH_BYTES_MAX
             && BatchHeader::parse(&item.body).is_ok_and(|header| !header.is_control())

@@ -217,7 +217,7 @@ impl ExtentReplay {
         if replay.has_corrupt_batches.take() {
             let lock = self.maintenance.lock().await;
             self.flusher.flush_to_segments(&lock).await.map_err(UnreadableExtent)?;
-            self.flusher.evict_all();
+            self.flusher.evict_all().await;
         }
         Ok(())
     }

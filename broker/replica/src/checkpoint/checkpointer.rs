@@ -284,6 +284,7 @@ impl Checkpointer {
                 audit_checkpoint(self, image.as_deref()).await;
             }
             self.spills.delete_retired(retired).await;
+            self.raft.finish_truncation(&raft).await;
             Ok(())
         }))
     }

@@ -8,7 +8,8 @@ use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
 use std::rc::{Rc, Weak};
 
-use runtime::task::yield_if_slice_used;
+use partition::cached_bytes;
+use runtime::task::{FREES_PER_STEP, yield_if_slice_used};
 
 use crate::partitions::partition::Partition;
 use crate::partitions::tail_bytes::TailBytes;
@@ -17,6 +18,8 @@ use crate::partitions::tail_bytes::TailBytes;
 /// cache has one for every [`WRITE_BYTES_MIN`] instead.
 const CACHED_WRITES_MAX: usize = 1 << 16;
 const WRITE_BYTES_MIN: usize = 1 << 10;
+/// One step of an eviction, which is at most [`FREES_PER_STEP`] batches however small they are.
+const EVICTED_BYTES_MAX: usize = FREES_PER_STEP * cached_bytes(0);
 /// A smaller cache is not worth emptying.
 pub(super) const RELEASED_BYTES_MIN: usize = 4 << 20;
 
@@ -41,32 +44,36 @@ impl CachedWrites {
 
     /// Evicts the oldest flushed batches until the tail caches fit `bytes_max` and the list of
     /// cached writes is within its limit.
-    pub fn evict_to(&self, tail: &TailBytes, bytes_max: usize) {
+    pub async fn evict_to(&self, tail: &TailBytes, bytes_max: usize) {
         let writes_max = CACHED_WRITES_MAX.max(bytes_max / WRITE_BYTES_MIN);
         let is_over = || {
             tail.get().max(self.bytes.get()) > bytes_max || self.writes.borrow().len() > writes_max
         };
-        while is_over() && self.evict_oldest(tail) {}
+        while is_over() && self.evict_oldest(tail) {
+            yield_if_slice_used().await;
+        }
     }
 
-    /// Returns false if no write is left.
+    /// Evicts one step of the oldest write. Returns false if no write is left.
     fn evict_oldest(&self, tail: &TailBytes) -> bool {
-        let Some((partition, bytes)) = self.writes.borrow_mut().pop_front() else { return false };
-        self.bytes.set(self.bytes.get() - bytes);
-        if let Some(partition) = partition.upgrade() {
-            tail.shrank(partition.state.borrow_mut().evict_cache(bytes));
+        let mut writes = self.writes.borrow_mut();
+        let Some((partition, left)) = writes.front_mut() else { return false };
+        let step = EVICTED_BYTES_MAX.min(*left);
+        let freed = partition.upgrade().map_or(0, |it| it.state.borrow_mut().evict_cache(step));
+        tail.shrank(freed);
+        let evicted = if freed < step { *left } else { freed.min(*left) };
+        self.bytes.set(self.bytes.get() - evicted);
+        *left -= evicted;
+        if *left == 0 {
+            writes.pop_front();
         }
         true
     }
 
-    /// Evicts the batches that are flushed by now, unless they are few.
+    /// Evicts the flushed batches, unless they are few.
     pub async fn release(&self, tail: &TailBytes) {
         if self.bytes.get() >= RELEASED_BYTES_MIN {
-            let writes = self.writes.borrow().len();
-            for _ in 0..writes {
-                self.evict_oldest(tail);
-                yield_if_slice_used().await;
-            }
+            self.evict_to(tail, 0).await;
             self.writes.borrow_mut().shrink_to_fit();
         }
     }

@@ -8,7 +8,7 @@ use std::rc::Rc;
 use bytes::Bytes;
 use context::ShardContext;
 use futures_util::future::{LocalBoxFuture, join_all};
-use local_store::log::{LogError, LogStore};
+use local_store::log::{LogError, LogStore, WRITE_BATCHES_MAX};
 use metadata::PartitionId;
 use partition::cached_bytes;
 use raft_group::{RaftGroupId, RaftIndex};
@@ -25,10 +25,8 @@ use crate::partitions::tail_bytes::TailBytes;
 use crate::spill::backfill::backfill_spills;
 use crate::spill::spills::Spills;
 
-/// The limits of one segment write, whose batches are gathered and indexed without yielding. Writes
-/// of 1 MiB cost 7% of the throughput (benchmark scenario 4).
+/// The size of one segment write. Writes of 1 MiB cost 7% of the throughput (benchmark scenario 4).
 const WRITE_BYTES_MAX: usize = 4 << 20;
-const WRITE_BATCHES_MAX: usize = 4096;
 /// The most partitions of a drive that are written concurrently, and the limit on their bytes.
 const CONCURRENT_WRITES_MAX: usize = 32;
 const CONCURRENT_BYTES_MAX: usize = 256 << 10;
@@ -71,21 +69,33 @@ impl Flusher {
             let applied = self.backlog.all_applied();
             self.extent_queues.state.flush_begins();
             let pinned = self.backlog.pinned.get();
-            // A replica that goes offline in one pass is flushed to its spill log in the next.
-            let mut failures = None;
-            while failures.replace(self.spills.failures()) != Some(self.spills.failures()) {
-                backfill_spills(lock, &self.spills).await?;
-                let logs = self.backlog.dirty_logs();
-                self.log_store.make_dirs(&logs).await?;
-                let work = FlushInProgress::take(&self.backlog);
-                let drives = work.split_by_drive().map(|work| self.flush_drive(lock, work));
-                join_all(drives).await.into_iter().collect::<Result<(), _>>()?;
-            }
-            self.backlog.flushed(&applied, pinned);
+            self.flush_dirty(lock).await?;
+            let failures = self.spills.failures();
+            self.backlog.flushed(&applied, pinned).await;
             let node = &self.shard.node;
-            self.state.evict_to(&self.tail, node.memory.flushed_cache_bytes_max(&node.config));
+            self.state
+                .evict_to(&self.tail, node.memory.flushed_cache_bytes_max(&node.config))
+                .await;
+            // Freeing yields, and a checkpoint relies on the spill logs being complete.
+            if failures != self.spills.failures() {
+                self.flush_dirty(lock).await?;
+            }
             Ok(applied)
         }))
+    }
+
+    /// A replica that goes offline in one pass is flushed to its spill log in the next.
+    async fn flush_dirty(&self, lock: &MaintenanceLock) -> Result<(), LogError> {
+        let mut failures = None;
+        while failures.replace(self.spills.failures()) != Some(self.spills.failures()) {
+            backfill_spills(lock, &self.spills).await?;
+            let logs = self.backlog.dirty_logs();
+            self.log_store.make_dirs(&logs).await?;
+            let work = FlushInProgress::take(&self.backlog);
+            let drives = work.split_by_drive().map(|work| self.flush_drive(lock, work));
+            join_all(drives).await.into_iter().collect::<Result<(), _>>()?;
+        }
+        Ok(())
     }
 
     /// Flushes the partitions of one drive.
@@ -234,8 +244,8 @@ impl Flusher {
     }
 
     /// Evicts all flushed batches.
-    pub(crate) fn evict_all(&self) {
-        self.state.evict_to(&self.tail, 0);
+    pub(crate) async fn evict_all(&self) {
+        self.state.evict_to(&self.tail, 0).await;
     }
 }
 

@@ -2,3 +2,5 @@
 
 mod cached_writes;
 pub(crate) mod flusher;
+#[cfg(test)]
+mod tests;

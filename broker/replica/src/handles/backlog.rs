@@ -176,21 +176,19 @@ impl Backlog {
 
     /// Records that the entries up to `applied`, which pinned `pinned` bytes, are in segments, and
     /// releases their Raft payloads.
-    pub(crate) fn flushed(&self, applied: &BTreeMap<RaftGroupId, RaftIndex>, pinned: usize) {
+    pub(crate) async fn flushed(&self, applied: &BTreeMap<RaftGroupId, RaftIndex>, pinned: usize) {
         if pinned > 0 {
             self.checkpoint_needed.set(true);
         }
-        for (group, index) in applied {
-            self.raft.release_payloads(*group, *index);
-        }
+        self.raft.release_flushed(applied).await;
         let unflushed = self.pinned.get();
         assert!(pinned <= unflushed, "flushed {pinned} bytes, but only {unflushed} were pending");
         self.pinned.set(unflushed - pinned);
         self.shard.metrics.undestaged_bytes.set(self.pinned.get() as u64);
         self.since_checkpoint.update(|bytes| bytes + pinned);
         let retained = self.shard.node.memory.retained_log_bytes_max();
-        self.raft.release_excess(applied, unflushed - pinned + retained);
         self.room.notify_waiters();
+        self.raft.release_excess(applied, unflushed - pinned + retained).await;
     }
 
     /// The bytes that were flushed since the last checkpoint.

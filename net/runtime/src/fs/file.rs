@@ -111,6 +111,17 @@ impl File {
         }
     }
 
+    /// Prepares the first `len` bytes in the background, so that cached writes to them do not wait
+    /// for the file system's journal. That lasts until the kernel writes the pages back.
+    ///
+    /// The file may grow to `len` with zeros. It must be readable, and must not shrink afterwards.
+    pub fn prepare_cached(&self, len: usize) {
+        match &self.0 {
+            Opened::Plain(file) => file.prepare_cached(len),
+            Opened::Mirrored(file) => file.prepare_cached(len),
+        }
+    }
+
     /// As [`File::write_cached`], without blocking the shard. That costs two thread switches.
     pub async fn write_cached_beside(&self, pos: u64, bufs: Vec<Bytes>) -> io::Result<()> {
         match &self.0 {

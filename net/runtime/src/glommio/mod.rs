@@ -41,6 +41,8 @@ mod launch;
 mod limits;
 #[path = "../linux/mailbox.rs"]
 pub mod mailbox;
+#[path = "../linux/mapped_prefix.rs"]
+mod mapped_prefix;
 #[path = "../linux/names.rs"]
 pub mod names;
 #[path = "../linux/page_cache.rs"]

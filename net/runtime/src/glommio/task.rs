@@ -45,6 +45,11 @@ pub async fn yield_if_needed() {
     glommio::executor().yield_if_needed().await;
 }
 
+/// glommio does not expose whether a task is running.
+pub fn can_spawn_in_drop() -> bool {
+    false
+}
+
 pub fn is_slice_used() -> bool {
     glommio::executor().need_preempt()
 }

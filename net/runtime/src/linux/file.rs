@@ -12,11 +12,12 @@ use std::io;
 use std::os::fd::{AsRawFd, OwnedFd};
 use std::os::unix::ffi::OsStrExt;
 use std::path::Path;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
 
 use super::drives::queue_of;
+use super::mapped_prefix::MappedPrefix;
 use super::shard::Shard;
 use super::{blocking, page_cache, syscalls};
 use crate::fs::{
@@ -27,6 +28,9 @@ use crate::fs::{
 /// From this size on a write is worth three calls instead of one. While small commits flow every
 /// bulk write is direct, because only a direct write keeps its place in the queue until it is done.
 const DIRECT_BYTES_MIN: usize = 2 * BULK_BYTES_MIN;
+
+/// The most that is gathered without a check of the time slice.
+const COPY_BYTES_MAX: usize = 128 << 10;
 
 /// Gather buffers kept for reuse; more exist only while more writes are in flight.
 const GATHERED_MAX: usize = 2;
@@ -47,6 +51,8 @@ pub struct File {
     queue: OnceCell<Arc<DriveQueue>>,
     /// The bytes of small writes since the last sync.
     dirty_bytes: Cell<u64>,
+    /// Set by the helper thread after the first [`File::prepare_cached`].
+    mapped: OnceCell<Arc<OnceLock<Option<Arc<MappedPrefix>>>>>,
 }
 
 /// An open file that any shard may read.
@@ -97,6 +103,7 @@ impl File {
             direct: RefCell::default(),
             queue: OnceCell::new(),
             dirty_bytes: Cell::new(0),
+            mapped: OnceCell::new(),
         })
     }
 
@@ -129,11 +136,40 @@ impl File {
         Box::pin(self.write_bulk(pos, bufs)).await
     }
 
+    pub fn prepare_cached(&self, len: usize) {
+        let (fd, mapped) = (Arc::clone(&self.fd), self.mapped.get_or_init(Arc::default));
+        // A second reference belongs to an unfinished job.
+        if Arc::strong_count(mapped) > 1 || matches!(mapped.get(), Some(None)) {
+            return;
+        }
+        let mapped = Arc::clone(mapped);
+        blocking::run_detached(move || {
+            if let Some(mapped) = mapped.get_or_init(|| MappedPrefix::if_needed(&fd).map(Arc::new))
+            {
+                mapped.prepare(&fd, len);
+            }
+        });
+    }
+
+    fn mapped(&self) -> Option<&Arc<MappedPrefix>> {
+        self.mapped.get()?.get()?.as_ref()
+    }
+
     pub fn write_cached(&self, pos: u64, bufs: Vec<Bytes>) -> io::Result<()> {
+        if self.mapped().is_some_and(|mapped| mapped.write(pos, &bufs)) {
+            return Ok(());
+        }
         syscalls::write_all(&self.fd, pos, bufs, 0)
     }
 
     pub async fn write_cached_beside(&self, pos: u64, bufs: Vec<Bytes>) -> io::Result<()> {
+        let len = bufs.iter().map(Bytes::len).sum();
+        if let Some(mapped) = self.mapped().filter(|mapped| mapped.covers(pos, len)) {
+            let (mapped, bufs) = (Arc::clone(mapped), bufs.clone());
+            if Shard::current().files.on_thread(move || mapped.write(pos, &bufs)).await {
+                return Ok(());
+            }
+        }
         self.write_small(pos, bufs).await
     }
 
@@ -204,7 +240,10 @@ impl File {
         while !blocks.0.is_empty() {
             let mut gathered = warm_buffer();
             for buf in blocks.take(SLAB_BYTES) {
-                gathered.extend_from_slice(&buf);
+                for step in buf.chunks(COPY_BYTES_MAX) {
+                    gathered.extend_from_slice(step);
+                    crate::task::yield_if_slice_used().await;
+                }
             }
             let len = gathered.len() as u64;
             let (written, gathered) = shard.files.write_aligned(direct, pos, gathered).await;

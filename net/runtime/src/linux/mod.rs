@@ -35,6 +35,7 @@ mod io_threads;
 mod io_uring_probe;
 mod launch;
 mod limits;
+mod mapped_prefix;
 mod page_cache;
 mod queue;
 mod reactor;

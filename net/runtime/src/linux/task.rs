@@ -75,6 +75,10 @@ pub fn running_class() -> Option<Class> {
     Shard::current().executor.running_class()
 }
 
+pub fn can_spawn_in_drop() -> bool {
+    Shard::with(|shard| shard.is_some_and(|shard| shard.executor.running_class().is_some()))
+}
+
 pub fn is_slice_used() -> bool {
     Shard::with(|shard| shard.is_some_and(|shard| shard.executor.is_slice_used()))
 }

@@ -241,6 +241,8 @@ impl File {
         Ok(())
     }
 
+    pub fn prepare_cached(&self, _len: usize) {}
+
     pub fn write_cached(&self, pos: u64, bufs: Vec<Bytes>) -> io::Result<()> {
         self.handle.store(pos, &bufs)
     }

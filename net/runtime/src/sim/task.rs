@@ -99,6 +99,11 @@ pub fn running_class() -> Option<Class> {
     Kernel::current().running_class()
 }
 
+/// The node may be crashing, and a drop takes no virtual time.
+pub fn can_spawn_in_drop() -> bool {
+    false
+}
+
 pub fn is_slice_used() -> bool {
     Kernel::try_current().is_some_and(|kernel| kernel.is_slice_used())
 }

@@ -15,6 +15,8 @@ use super::producers::Rebuild;
 use super::state::{ActiveState, LogState};
 use super::txn_index::AbortedTransaction;
 
+/// The most batches in one write, which are indexed without a check of the time slice.
+pub const WRITE_BATCHES_MAX: usize = 1024;
 /// Pending index bytes above this size are written out with the append.
 const PENDING_BYTES_MAX: usize = 4096;
 
@@ -53,10 +55,10 @@ struct AppendPlan {
 impl Log {
     /// Appends committed batches, one per buffer, stamped with offset and leader epoch, in order.
     ///
-    /// Issues one vectored write per segment touched and syncs nothing ([`Log::sync`]). Batches
+    /// Writes [`WRITE_BATCHES_MAX`] at a time and syncs nothing ([`Log::sync`]). Batches
     /// that are already in the log are skipped, so the WAL may be replayed from an earlier point.
     /// `aborted` lists the transactions whose abort markers are among the batches. After an error,
-    /// such as a full disk, the log is unchanged (except that the first of several segments may be
+    /// such as a full disk, the log is unchanged (except that a prefix of the batches may be
     /// written) and the call may be retried.
     pub fn append<'a>(
         &'a self,
@@ -89,7 +91,8 @@ impl Log {
             }
             let now_ms = runtime::time::wall_clock_ms();
             while !rest.is_empty() {
-                let plan = self.inner.borrow().plan(rest, aborted, now_ms)?;
+                let next = &rest[..rest.len().min(WRITE_BATCHES_MAX)];
+                let plan = self.inner.borrow().plan(next, aborted, now_ms)?;
                 if plan.taken == 0 {
                     self.roll_segment(now_ms).await?;
                     appended.rolled += 1;
@@ -100,6 +103,9 @@ impl Log {
                 appended.batches += plan.taken;
                 appended.bytes += plan.bytes;
                 self.execute_append(plan, taken).await?;
+                if !rest.is_empty() {
+                    runtime::task::yield_if_slice_used().await;
+                }
             }
             self.truncate_discarded().await?;
             Ok(appended)

@@ -75,7 +75,7 @@ mod uncleanable;
 mod unrepairable;
 mod volumes;
 
-pub use append::{Appended, append_copied};
+pub use append::{Appended, WRITE_BATCHES_MAX, append_copied};
 pub use compaction::{Compacted, CompactionBounds, Dirty};
 pub use config::LogConfig;
 pub use epoch_cache::restore_epochs;

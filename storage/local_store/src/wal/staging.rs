@@ -9,7 +9,8 @@
 //! without a second copy, corruption there would pass for a torn write.
 //!
 //! A buffered write blocks while its file system does. After [`Wal::never_block`], staging therefore
-//! runs beside the shard.
+//! runs beside the shard. So does a copy that would exceed the time slice. While frames are being
+//! staged, the files are kept prepared, so that a write does not wait for ext4's journal.
 //!
 //! Invariants:
 //! - when staging succeeds, every frame that was sealed before it began is durable or staged;
@@ -37,6 +38,13 @@ const FILE_BYTES_MAX: u64 = 16 << 20;
 const IDLE_AFTER: Duration = Duration::from_millis(10);
 /// For this long after a frame was staged, more are expected.
 const IN_USE_FOR: Duration = Duration::from_secs(10);
+/// The most that the shard itself copies to a staging file at once.
+const INLINE_BYTES_MAX: usize = 512 << 10;
+/// The prepared part of each file exceeds its recent use by this much, because frames accumulate
+/// just when the journal stalls the WAL.
+const HEADROOM_BYTES: u64 = 1 << 20;
+/// How often the files are prepared, which the kernel's write-back undoes.
+const PREPARE_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The two staging files of the stream in `dir`.
 pub(super) fn staging_paths(dir: &Path) -> [PathBuf; 2] {
@@ -95,8 +103,11 @@ pub(super) struct Staging {
     written: Rc<Notify>,
     /// Held during a write beside the shard.
     writer: Semaphore,
-    /// When [`Wal::stage`] was last called.
+    /// When frames were last staged for an acknowledgement.
     used_at: Cell<Option<Instant>>,
+    prepared_at: Cell<Option<Instant>>,
+    /// The furthest end of a write since `prepared_at`.
+    used_bytes: Cell<u64>,
     is_failing: Cell<bool>,
     idle_task: RefCell<Option<task::Task<()>>>,
 }
@@ -105,7 +116,8 @@ impl Staging {
     /// Empties the staging files. The frames of the previous epoch must be durable.
     pub(super) async fn create(dir: &Path) -> Staging {
         let [first, second] = staging_paths(dir);
-        let open = |path| File::open(path, &OpenOptions::REPLACE);
+        let options = OpenOptions { read: true, ..OpenOptions::REPLACE };
+        let open = |path| File::open(path, &options);
         let files = async { std::io::Result::Ok([open(first).await?, open(second).await?]) };
         let files = files.await.inspect_err(|error| {
             tracing::warn!(
@@ -122,6 +134,8 @@ impl Staging {
             written: Rc::default(),
             writer: Semaphore::new(1),
             used_at: Cell::new(None),
+            prepared_at: Cell::new(None),
+            used_bytes: Cell::new(0),
             is_failing: Cell::new(false),
             idle_task: RefCell::default(),
         }
@@ -143,6 +157,20 @@ impl Staging {
         self.used_at.get().is_some_and(|at| Instant::recent() - at < IN_USE_FOR)
     }
 
+    fn is_writer_free(&self) -> bool {
+        self.writer.available() > 0 && !self.writer.is_awaited()
+    }
+
+    fn prepare_if_due(&self, bytes_max: u64) {
+        let now = Instant::recent();
+        if self.is_in_use() && self.prepared_at.get().is_none_or(|at| now - at >= PREPARE_INTERVAL)
+        {
+            self.prepared_at.set(Some(now));
+            let len = (self.used_bytes.take() + HEADROOM_BYTES).min(bytes_max);
+            self.files.iter().flatten().for_each(|file| file.prepare_cached(len as usize));
+        }
+    }
+
     fn forget_before(&self, sequence: u64) {
         let mut unstaged = self.unstaged.borrow_mut();
         while unstaged.front().is_some_and(|(position, _)| position.sequence < sequence) {
@@ -159,7 +187,7 @@ impl Wal {
     /// are then safe only once they are durable.
     ///
     /// # Panics
-    /// After [`Wal::never_block`].
+    /// After [`Wal::never_block`], or during [`Wal::stage_beside`].
     pub fn stage(&self) -> bool {
         self.staging.used_at.set(Some(Instant::recent()));
         self.is_all_durable() || self.stage_from(self.durable_end().sequence)
@@ -167,32 +195,48 @@ impl Wal {
 
     /// As [`Wal::stage`], without blocking the shard. Frames that are sealed meanwhile may be left
     /// out.
-    ///
-    /// # Panics
-    /// Before [`Wal::never_block`].
     pub async fn stage_beside(&self) -> bool {
+        self.staging.used_at.set(Some(Instant::recent()));
         self.is_all_durable() || self.stage_beside_from(self.durable_end().sequence).await
+    }
+
+    /// Whether to call [`Wal::stage`] now, and not [`Wal::stage_beside`].
+    pub fn may_stage_inline(&self) -> bool {
+        self.may_stage_inline_from(self.durable_end().sequence)
+    }
+
+    fn may_stage_inline_from(&self, needed_from: u64) -> bool {
+        let unstaged = self.staging.unstaged.borrow();
+        let needed = unstaged.iter().rev().take_while(|(at, _)| at.sequence >= needed_from);
+        self.may_block()
+            && self.staging.is_writer_free()
+            && needed.map(|(_, frame)| frame.len()).sum::<usize>() <= INLINE_BYTES_MAX
+    }
+
+    fn staging_bytes_max(&self) -> u64 {
+        FILE_BYTES_MAX.min(self.options.file_bytes / 2)
     }
 
     fn is_all_durable(&self) -> bool {
         self.durable_end().sequence == self.next_sequence()
     }
 
-    /// Starts a task that stages the last write whenever the stream becomes idle.
+    /// Starts a task that stages the last write whenever the stream becomes idle, and keeps the
+    /// staging files prepared.
     pub fn protect_last_write(self: &Rc<Self>) {
         let run = run_idle_loop(Rc::downgrade(self), Rc::clone(&self.staging.written));
         self.staging.idle_task.replace(Some(task::spawn(task::Class::Latency, run)));
     }
 
     fn stage_from(&self, needed_from: u64) -> bool {
-        assert!(self.may_block(), "a write beside the shard may be in progress");
+        assert!(self.may_block(), "staging must not block this shard");
+        assert!(self.staging.is_writer_free(), "a write beside the shard is in progress");
         let Some(write) = self.plan_staging(needed_from) else { return false };
         write.frames.is_empty()
             || self.note_staged(write.extent, write.file.write_cached(write.offset, write.frames))
     }
 
     async fn stage_beside_from(&self, needed_from: u64) -> bool {
-        assert!(!self.may_block(), "a blocking write could overtake this one");
         let _writer = self.staging.writer.acquire(1).await;
         let Some(write) = self.plan_staging(needed_from) else { return false };
         let StagingWrite { file, offset, frames, extent } = write;
@@ -208,7 +252,8 @@ impl Wal {
         let unstaged = staging.unstaged.borrow();
         let bytes: u64 = unstaged.iter().map(|(_, frame)| frame.len() as u64).sum();
         let (file, offset) = staging.layout.borrow_mut().next_place(needed_from);
-        let fits = offset + bytes <= FILE_BYTES_MAX.min(self.options.file_bytes / 2)
+        staging.used_bytes.update(|used| used.max(offset + bytes));
+        let fits = offset + bytes <= self.staging_bytes_max()
             && unstaged.iter().all(|(position, _)| state.pool.get(position.file).is_some());
         fits.then(|| StagingWrite {
             file: &files[file],
@@ -245,9 +290,10 @@ async fn run_idle_loop(wal: Weak<Wal>, written: Rc<Notify>) {
         };
         runtime::time::sleep(IDLE_AFTER).await;
         let Some(wal) = wal.upgrade() else { return };
+        wal.staging.prepare_if_due(wal.staging_bytes_max());
         if wal.staging.last_write.get() == last_write && wal.is_all_durable() {
             let end = wal.next_sequence();
-            match wal.may_block() {
+            match wal.may_stage_inline_from(last_write) {
                 true => wal.stage_from(last_write),
                 false => wal.stage_beside_from(last_write).await,
             };

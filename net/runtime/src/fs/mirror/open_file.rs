@@ -149,6 +149,12 @@ impl MirroredFile {
         self.mirror.on_all(write, drop).await
     }
 
+    pub fn prepare_cached(&self, len: usize) {
+        let descriptors = self.descriptors.borrow();
+        let copies = descriptors.iter().filter_map(|(it, _)| self.buffered(it).ok());
+        copies.for_each(|copy| copy.prepare_cached(len));
+    }
+
     /// Cannot wait for a resync or for markers, so it fails instead, and drops no copy.
     pub fn write_cached(&self, pos: u64, bufs: &[Bytes]) -> io::Result<()> {
         let is_same_file = |other: &&Rc<MirroredFile>| *other.name.borrow() == *self.name.borrow();
