@@ -84,7 +84,7 @@ async fn measure<W: FrameLog + 'static>(name: &str, wal: Rc<W>, groups: u64, cli
                     receiver.await.unwrap();
                     latencies.push(sent.elapsed());
                     if latencies.len() % 1000 == 0 {
-                        truncate(&shard, group);
+                        truncate(&shard, group).await;
                     }
                 }
                 latencies
@@ -113,7 +113,7 @@ async fn measure<W: FrameLog + 'static>(name: &str, wal: Rc<W>, groups: u64, cli
     );
 }
 
-fn truncate<W: FrameLog>(shard: &RaftShard<W>, group: RaftGroupId) {
+async fn truncate<W: FrameLog>(shard: &RaftShard<W>, group: RaftGroupId) {
     let Some(status) = shard.status(group) else { return };
     let flushed = std::collections::BTreeMap::from([(group, status.delivered)]);
     if let Ok(checkpoint) = shard.checkpoint(&flushed) {
@@ -147,7 +147,7 @@ async fn measure_core() {
             task::yield_now().await;
         }
         if n % 4096 == 0 {
-            truncate(&shard, group);
+            truncate(&shard, group).await;
         }
     }
     shard.all_durable().await.unwrap();

@@ -10,17 +10,16 @@
 //! Invariant: `prepared_bytes <= min(MAPPED_BYTES, length of the file)`.
 
 use std::cell::Cell;
+use std::hint::black_box;
 use std::os::fd::{AsRawFd, OwnedFd};
 use std::ptr;
 use std::sync::OnceLock;
-use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering, compiler_fence};
+use std::sync::atomic::{AtomicBool, AtomicU8, AtomicUsize, Ordering, compiler_fence};
 
 use bytes::Bytes;
 
 /// Bounds what the kernel writes back, which bypasses the drive queue.
 const MAPPED_BYTES: usize = 4 << 20;
-/// The pages that are populated in one call, during which no thread can map memory.
-const POPULATED_BYTES: usize = 64 << 10;
 const READ_WRITE: i32 = libc::PROT_READ | libc::PROT_WRITE;
 
 /// The action for SIGBUS before this module's; `None` if that could not be installed.
@@ -68,11 +67,15 @@ impl MappedPrefix {
         // SAFETY: the call takes no pointers.
         let extend = || unsafe { libc::fallocate(fd.as_raw_fd(), 0, 0, len as libc::off_t) } == 0;
         if self.covers(0, len) || extend() {
-            for at in (0..len).step_by(POPULATED_BYTES) {
-                let (pages, bytes) = ((self.address + at) as *mut _, POPULATED_BYTES.min(len - at));
-                // SAFETY: the range is mapped, and keeps its content. After a failure, stores fault.
-                unsafe { libc::madvise(pages, bytes, libc::MADV_POPULATE_WRITE) };
-            }
+            // `MADV_POPULATE_WRITE` would wait for the journal with a lock that every `mmap` needs.
+            self.guarded(|| {
+                for at in (0..len).step_by(crate::fs::ALIGNMENT) {
+                    // SAFETY: the byte is mapped, and a concurrent store makes the exchange fail.
+                    let byte = unsafe { AtomicU8::from_ptr((self.address + at) as *mut u8) };
+                    _ = byte
+                        .fetch_update(Ordering::SeqCst, Ordering::SeqCst, |it| Some(black_box(it)));
+                }
+            });
             self.prepared_bytes.fetch_max(len, Ordering::Release);
         }
     }
@@ -89,13 +92,20 @@ impl MappedPrefix {
             return false;
         }
         let mut to = self.address + pos as usize;
+        self.guarded(|| {
+            for buf in bufs {
+                // SAFETY: the range is mapped, and no reference points into the mapping.
+                unsafe { ptr::copy_nonoverlapping(buf.as_ptr(), to as *mut u8, buf.len()) };
+                to += buf.len();
+            }
+        })
+    }
+
+    /// Runs `access`, and returns false if the mapping has had a bus error.
+    fn guarded(&self, access: impl FnOnce()) -> bool {
         WRITING.set(self);
         compiler_fence(Ordering::SeqCst);
-        for buf in bufs {
-            // SAFETY: the range is mapped, and no reference points into the mapping.
-            unsafe { ptr::copy_nonoverlapping(buf.as_ptr(), to as *mut u8, buf.len()) };
-            to += buf.len();
-        }
+        access();
         compiler_fence(Ordering::SeqCst);
         WRITING.set(ptr::null());
         !self.has_failed.load(Ordering::SeqCst)
