@@ -89,6 +89,27 @@ typedef int32_t millrace_status;
 #endif // __STDC_VERSION__ >= 202311L
 #endif // __cplusplus
 
+// What a program can do about an error.
+enum millrace_error_class
+#if defined(__cplusplus) || __STDC_VERSION__ >= 202311L
+  : int32_t
+#endif // defined(__cplusplus) || __STDC_VERSION__ >= 202311L
+ {
+    // The same work can succeed later. A transaction is repeated as a whole, after its abort.
+    MILLRACE_REPEAT = 1,
+    // It fails again until the record, the program or the cluster's settings change.
+    MILLRACE_HOPELESS = 2,
+    // Another writer has taken over, and this one must stop.
+    MILLRACE_FENCED = 3,
+};
+#ifndef __cplusplus
+#if __STDC_VERSION__ >= 202311L
+typedef enum millrace_error_class millrace_error_class;
+#else
+typedef int32_t millrace_error_class;
+#endif // __STDC_VERSION__ >= 202311L
+#endif // __cplusplus
+
 // What has happened. Ignore the kinds that you do not know.
 enum millrace_event_kind
 #if defined(__cplusplus) || __STDC_VERSION__ >= 202311L
@@ -237,6 +258,8 @@ typedef struct {
     const char *message;
     // The partition of MILLRACE_ERROR_STOPPED.
     millrace_partition partition;
+    // Whether to repeat the work.
+    millrace_error_class error_class;
 } millrace_error;
 
 // Something that happened during a poll.
@@ -362,7 +385,7 @@ millrace_status millrace_seek_to_time(millrace_client *client,
                                       int32_t partition,
                                       int64_t timestamp_ms);
 
-// Stops reading a partition at its position.
+// Stops reading a partition at its position. Its fetched records are kept.
 millrace_status millrace_pause(millrace_client *client, millrace_topic topic, int32_t partition);
 
 // Continues reading a partition that was paused, or stopped by an error.
@@ -495,14 +518,15 @@ millrace_status millrace_resume_sending(millrace_client *client,
 // Takes the next record to process exactly once, and begins a transaction with the first. Send its
 // output, repeat, and then call millrace_transact_commit. It returns MILLRACE_NONE while no record
 // is fetched or the previous transaction is ending. After an abort, it returns the records again.
-// It needs the options group_id and transactional_id.
+// If a MILLRACE_HOPELESS error has turned the commit into that abort, it first fails once with that
+// error. It needs the options group_id and transactional_id.
 millrace_status millrace_transact_next(millrace_client *client, const millrace_record **record);
 
 // Commits the output together with the offsets of all records that were taken, and ends with an
 // event. It does nothing if millrace_transact_next has returned no record. If a send or the
-// transaction has failed, it aborts. After MILLRACE_ERROR_ABORTED the loop can continue. A send
-// that would fail the same way again returns its own status: MILLRACE_ERROR_INVALID,
-// _RECORD_TOO_LARGE, or _BUFFER_FULL because the output exceeds the option send_buffer_bytes.
+// transaction has failed, it aborts. After MILLRACE_ERROR_ABORTED the loop can continue. An error
+// that would come again returns its own status, such as MILLRACE_ERROR_RECORD_TOO_LARGE, or
+// MILLRACE_ERROR_BUFFER_FULL because the output exceeds the option send_buffer_bytes.
 millrace_status millrace_transact_commit(millrace_client *client);
 
 // Opens a transaction; it needs the option transactional_id. Records may follow at once.

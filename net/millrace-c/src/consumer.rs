@@ -59,10 +59,7 @@ impl RecordSlot {
         consumer: &mut Consumer<'_>,
         topics: &Topics,
     ) -> Result<Option<*const millrace_record>, Failure> {
-        let taken = consumer.next_record().map_err(|error| match error {
-            Error::Stopped { partition, .. } => Failure::Client(error, topics.export(partition)),
-            error => error.into(),
-        });
+        let taken = consumer.next_record().map_err(|error| read_failure(error, topics));
         let Some(taken) = taken? else { return Ok(None) };
         self.headers.clear();
         self.headers.extend(taken.headers().map(|(key, value)| {
@@ -81,6 +78,13 @@ impl RecordSlot {
             headers: self.headers.as_ptr(),
             header_count: self.headers.len(),
         })))
+    }
+}
+
+pub(crate) fn read_failure(error: Error, topics: &Topics) -> Failure {
+    match error {
+        Error::Stopped { partition, .. } => Failure::Client(error, topics.export(partition)),
+        error => error.into(),
     }
 }
 
@@ -213,7 +217,7 @@ pub extern "C" fn millrace_seek_to_time(
     change(client, (topic, partition), |consumer, it| consumer.seek(it, start))
 }
 
-/// Stops reading a partition at its position.
+/// Stops reading a partition at its position. Its fetched records are kept.
 #[unsafe(no_mangle)]
 pub extern "C" fn millrace_pause(
     client: Handle,

@@ -5,9 +5,10 @@ use std::cell::RefCell;
 use std::ffi::c_char;
 use std::fmt::{self, Write};
 
-use millrace_client::Error;
+use millrace_client::{Error, ErrorClass};
 
 use crate::millrace_partition;
+use millrace_error_class::*;
 use millrace_status::*;
 
 /// With the null byte. A longer message is cut.
@@ -62,6 +63,18 @@ pub enum millrace_status {
     MILLRACE_ERROR_OTHER = -19,
 }
 
+/// What a program can do about an error.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[repr(i32)]
+pub enum millrace_error_class {
+    /// The same work can succeed later. A transaction is repeated as a whole, after its abort.
+    MILLRACE_REPEAT = 1,
+    /// It fails again until the record, the program or the cluster's settings change.
+    MILLRACE_HOPELESS = 2,
+    /// Another writer has taken over, and this one must stop.
+    MILLRACE_FENCED = 3,
+}
+
 /// Why a call, a connection, a record or a transaction failed.
 #[derive(Debug)]
 #[repr(C)]
@@ -74,6 +87,8 @@ pub struct millrace_error {
     pub message: *const c_char,
     /// The partition of MILLRACE_ERROR_STOPPED.
     pub partition: millrace_partition,
+    /// Whether to repeat the work.
+    pub error_class: millrace_error_class,
 }
 
 /// Why an exported function fails.
@@ -113,6 +128,18 @@ impl Failure {
     #[cold]
     pub fn report(&self) -> millrace_status {
         LAST.with_borrow_mut(|last| last.store(self).status)
+    }
+
+    pub fn class(&self) -> millrace_error_class {
+        match self {
+            Failure::Client(error, _) => match error.class() {
+                ErrorClass::Repeat => MILLRACE_REPEAT,
+                ErrorClass::Hopeless => MILLRACE_HOPELESS,
+                ErrorClass::Fenced => MILLRACE_FENCED,
+            },
+            Failure::Interface(MILLRACE_ERROR_ABORTED, _) => MILLRACE_REPEAT,
+            Failure::Interface(..) => MILLRACE_HOPELESS,
+        }
     }
 
     pub fn status(&self) -> millrace_status {
@@ -156,6 +183,7 @@ impl ErrorSlot {
             broker_code: 0,
             message: c"no error".as_ptr(),
             partition: millrace_partition::NONE,
+            error_class: MILLRACE_REPEAT,
         },
         message: Message { bytes: [0; MESSAGE_BYTES_MAX], len: 0 },
     };
@@ -174,6 +202,7 @@ impl ErrorSlot {
             broker_code: code.map_or(0, |code| code.number().into()),
             message: self.message.bytes.as_ptr().cast(),
             partition,
+            error_class: failure.class(),
         };
         &self.error
     }

@@ -28,7 +28,7 @@ mod transaction;
 pub use boundary::{Out, Text};
 pub use client::*;
 pub use consumer::*;
-pub use error::{millrace_error, millrace_last_error, millrace_status};
+pub use error::{millrace_error, millrace_error_class, millrace_last_error, millrace_status};
 pub use event::*;
 pub use options::*;
 pub use polling::*;

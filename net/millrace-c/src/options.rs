@@ -66,9 +66,10 @@ const COMPRESSIONS: [(&str, Compression); 5] = [
 ];
 const PARTITIONERS: [(&str, Partitioner); 2] =
     [("murmur2", Partitioner::Murmur2), ("crc32", Partitioner::Crc32)];
-const ISOLATIONS: [(&str, Isolation); 2] = [
+const ISOLATIONS: [(&str, Isolation); 3] = [
     ("read_uncommitted", Isolation::ReadUncommitted),
     ("read_committed", Isolation::ReadCommitted),
+    ("automatic", Isolation::Automatic),
 ];
 const RESETS: [(&str, OffsetReset); 3] = [
     ("earliest", OffsetReset::Earliest),

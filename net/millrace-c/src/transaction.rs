@@ -9,7 +9,9 @@ use std::ptr::null;
 use millrace_client::{Client, Error};
 
 use crate::boundary::{call, required};
+use crate::consumer::read_failure;
 use crate::error::Failure;
+use crate::millrace_error_class::MILLRACE_REPEAT;
 use crate::millrace_status::{self, *};
 use crate::state::{State, act, lock, query};
 use crate::{Handle, millrace_record};
@@ -60,35 +62,33 @@ impl Transact {
         };
         let (mut producer, mut consumer) = client.split();
         let added = consumer.offsets().and_then(|offsets| producer.send_offsets(offsets));
-        let (status, cause) = match (sent, added) {
+        let (failure, prefix) = match (sent, added) {
             (Ok(()), Ok(())) => return Ok(producer.commit_transaction()?),
-            (_, Err(error)) => (MILLRACE_ERROR_ABORTED, error.to_string()),
+            (_, Err(error)) => (error.into(), ""),
             (Err(Failure::Client(Error::BufferFull, _)), Ok(())) => {
                 let cause = "its output and the untaken deliveries exceed send_buffer_bytes";
-                (MILLRACE_ERROR_BUFFER_FULL, cause.to_owned())
+                (Failure::new(MILLRACE_ERROR_BUFFER_FULL, cause), "")
             }
-            (Err(failure), Ok(())) => {
-                (status_after_send(&failure), format!("a send has failed: {failure}"))
-            }
+            (Err(failure), Ok(())) => (failure, "a send has failed: "),
         };
         producer.abort_transaction()?;
-        let message = format!("the transaction was aborted, and its input is read again: {cause}");
+        // A loop that continues after every abort must not repeat a hopeless transaction for ever.
+        let status = match failure.status() {
+            _ if failure.class() == MILLRACE_REPEAT => MILLRACE_ERROR_ABORTED,
+            MILLRACE_ERROR_BROKER => return Err(failure),
+            status => status,
+        };
+        let message =
+            format!("the transaction was aborted, and its input is read again: {prefix}{failure}");
         Err(Failure::new(status, message))
-    }
-}
-
-/// A loop that continues after every abort must not repeat a hopeless transaction for ever.
-fn status_after_send(failure: &Failure) -> millrace_status {
-    match failure.status() {
-        status @ (MILLRACE_ERROR_INVALID | MILLRACE_ERROR_RECORD_TOO_LARGE) => status,
-        _ => MILLRACE_ERROR_ABORTED,
     }
 }
 
 /// Takes the next record to process exactly once, and begins a transaction with the first. Send its
 /// output, repeat, and then call millrace_transact_commit. It returns MILLRACE_NONE while no record
 /// is fetched or the previous transaction is ending. After an abort, it returns the records again.
-/// It needs the options group_id and transactional_id.
+/// If a MILLRACE_HOPELESS error has turned the commit into that abort, it first fails once with that
+/// error. It needs the options group_id and transactional_id.
 #[unsafe(no_mangle)]
 pub extern "C" fn millrace_transact_next(
     client: Handle,
@@ -104,25 +104,19 @@ pub extern "C" fn millrace_transact_next(
             return Err(Failure::new(MILLRACE_ERROR_WRONG_STATE, problem));
         }
         let (mut producer, mut consumer) = client.split();
-        // For no records, this only checks that a transaction can begin.
-        producer.transact(&mut consumer, 0, |_, _| Ok::<(), Error>(()))?;
-        if !producer.is_idle() {
+        if !producer.begin_for(&mut consumer).map_err(|error| read_failure(error, topics))? {
             return Ok(None);
         }
-        let taken = record.fill(&mut consumer, topics)?;
-        if taken.is_some() {
-            producer.begin_transaction()?;
-            transact.phase = Phase::Open;
-        }
-        Ok(taken)
+        transact.phase = Phase::Open;
+        record.fill(&mut consumer, topics)
     })
 }
 
 /// Commits the output together with the offsets of all records that were taken, and ends with an
 /// event. It does nothing if millrace_transact_next has returned no record. If a send or the
-/// transaction has failed, it aborts. After MILLRACE_ERROR_ABORTED the loop can continue. A send
-/// that would fail the same way again returns its own status: MILLRACE_ERROR_INVALID,
-/// _RECORD_TOO_LARGE, or _BUFFER_FULL because the output exceeds the option send_buffer_bytes.
+/// transaction has failed, it aborts. After MILLRACE_ERROR_ABORTED the loop can continue. An error
+/// that would come again returns its own status, such as MILLRACE_ERROR_RECORD_TOO_LARGE, or
+/// MILLRACE_ERROR_BUFFER_FULL because the output exceeds the option send_buffer_bytes.
 #[unsafe(no_mangle)]
 pub extern "C" fn millrace_transact_commit(client: Handle) -> millrace_status {
     act(client, |state| state.transact.commit(&mut state.client))

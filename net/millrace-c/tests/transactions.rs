@@ -64,7 +64,8 @@ fn after_a_failed_send_an_abort_and_a_restart_each_order_has_one_fill() {
     ok(millrace_transact_commit(successor.handle()));
     successor.event(MILLRACE_EVENT_TRANSACTION_COMMITTED);
     ok(millrace_transact_commit(client));
-    assert!(!matcher.event(MILLRACE_EVENT_PRODUCER_FAILED).error.is_null());
+    let error = unsafe { matcher.event(MILLRACE_EVENT_PRODUCER_FAILED).error.as_ref() };
+    assert_eq!(error.unwrap().error_class, millrace_error_class::MILLRACE_FENCED);
 
     let auditor = reader(&cluster, &[], c"fills");
     for expected in ["a", "b", "c", "end"] {

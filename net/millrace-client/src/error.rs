@@ -116,11 +116,46 @@ pub enum Error {
     },
 }
 
+/// What a program can do about an [`Error`].
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum ErrorClass {
+    /// The same work can succeed later. A transaction is repeated as a whole, after its abort.
+    Repeat,
+    /// It fails again until the record, the program or the cluster's settings change.
+    Hopeless,
+    /// Another writer has taken over, and this one must stop.
+    Fenced,
+}
+
 fn suffix(message: &Option<Arc<str>>) -> String {
     message.as_ref().map(|message| format!(": {message}")).unwrap_or_default()
 }
 
 impl Error {
+    /// Whether to repeat the work. A record's [`Outcome`](crate::Outcome) says whether that could
+    /// duplicate it.
+    pub fn class(&self) -> ErrorClass {
+        match self {
+            Error::Broker { code, .. } => code.class(),
+            Error::MetadataPending
+            | Error::BufferFull
+            | Error::TimedOut
+            | Error::Io { .. }
+            | Error::Aborted
+            | Error::StaleOffsets => ErrorClass::Repeat,
+            Error::Invalid { .. }
+            | Error::WrongState { .. }
+            | Error::RecordTooLarge { .. }
+            | Error::Authentication { .. }
+            | Error::Protocol { .. }
+            | Error::EarlierRecordFailed
+            | Error::Corrupt { .. }
+            | Error::Truncated { .. }
+            | Error::NoCommittedOffset
+            | Error::Stopped { .. } => ErrorClass::Hopeless,
+        }
+    }
+
     /// Kafka's error code, if a broker's response caused this error.
     pub fn code(&self) -> Option<ErrorCode> {
         match self {
@@ -173,6 +208,30 @@ impl ErrorCode {
     /// As in Kafka's client, a code that is not known counts as UNKNOWN_SERVER_ERROR.
     pub(crate) fn known(self) -> Code {
         Code::from_code(self.0).unwrap_or(Code::UnknownServerError)
+    }
+
+    pub(crate) fn class(self) -> ErrorClass {
+        match self.known() {
+            Code::ProducerFenced | Code::InvalidProducerIdMapping => ErrorClass::Fenced,
+            // Retriable to Kafka, but also its response to a null key for a compacted topic.
+            Code::CorruptMessage => ErrorClass::Hopeless,
+            // A new epoch helps. Only the coordinator can tell a timeout from a successor.
+            Code::InvalidProducerEpoch
+            | Code::InvalidTxnState
+            | Code::TransactionAbortable
+            | Code::OutOfOrderSequenceNumber
+            | Code::UnknownProducerId => ErrorClass::Repeat,
+            // The member gets its new epoch, or joins again.
+            Code::IllegalGeneration
+            | Code::UnknownMemberId
+            | Code::StaleMemberEpoch
+            | Code::FencedMemberEpoch
+            | Code::FencedInstanceId
+            | Code::RebalanceInProgress => ErrorClass::Repeat,
+            Code::UnknownServerError | Code::BrokerNotAvailable => ErrorClass::Repeat,
+            code if code.is_retriable() => ErrorClass::Repeat,
+            _ => ErrorClass::Hopeless,
+        }
     }
 
     pub(crate) fn error(self) -> Error {

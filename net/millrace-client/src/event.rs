@@ -83,7 +83,7 @@ pub enum Event {
         partitions: Vec<TopicPartition>,
     },
     /// The group removed this member, or its [session](crate::Options::session_timeout) expired.
-    /// Others may already read its partitions. It joins again.
+    /// Others may already read its partitions. It joins again, unless its producer is fenced.
     #[non_exhaustive]
     Lost {
         /// All partitions that it had.

@@ -66,12 +66,11 @@
 //!
 //! ```no_run
 //! use std::time::Duration;
-//! use millrace_client::{Client, Isolation, OffsetReset, Options, ProducerRecord};
+//! use millrace_client::{Client, OffsetReset, Options, ProducerRecord};
 //!
 //! let mut options = Options::new("127.0.0.1:9092");
 //! options.group_id = Some("matcher".into());
 //! options.transactional_id = Some("matcher-1".into());
-//! options.isolation = Isolation::ReadCommitted;
 //! options.offset_reset = OffsetReset::Earliest;
 //! let mut client = Client::new(options)?;
 //! let fills = client.open_topic("fills", Duration::from_secs(10))?;
@@ -120,7 +119,7 @@ pub use driver::AsyncClient;
 #[cfg(feature = "tls")]
 pub use driver::Tls;
 pub use driver::{Client, Transport, Waker};
-pub use error::{Error, ErrorCode};
+pub use error::{Error, ErrorClass, ErrorCode};
 pub use event::{Event, RequestId};
 pub use login::Sasl;
 pub use metadata::{Cluster, Topic, TopicPartition};

@@ -83,7 +83,7 @@ pub struct Options {
     /// heartbeat intervals. Match it to the brokers' `group.consumer.session.timeout.ms`. Default:
     /// 45 s.
     pub session_timeout: Duration,
-    /// Whether records of open and aborted transactions are read. Default: they are.
+    /// Whether records of open and aborted transactions are read. Default: automatic.
     pub isolation: Isolation,
     /// Where reading continues without a valid position. Default: at the end.
     pub offset_reset: OffsetReset,
@@ -92,7 +92,8 @@ pub struct Options {
     pub fetch_wait: Duration,
     /// The size that one fetch asks for. A broker exceeds it for one larger batch. Default: 4 MiB.
     pub fetch_bytes_max: usize,
-    /// No fetch is sent while this much is fetched and not read. Default: 16 MiB.
+    /// No fetch is sent while this much is fetched and not read. Each paused partition can keep one
+    /// fetch beyond it. Default: 16 MiB.
     pub receive_buffer_bytes: usize,
     /// A fetched batch that decompresses to more counts as corrupt. Default: 64 MiB.
     pub decompressed_bytes_max: usize,
@@ -120,10 +121,13 @@ pub enum Compression {
 #[non_exhaustive]
 pub enum Isolation {
     /// All of them, as soon as they are written.
-    #[default]
     ReadUncommitted,
     /// Only those of committed transactions.
     ReadCommitted,
+    /// `ReadCommitted` for a client that can process records exactly once, because it has a group
+    /// id and a transactional id. Otherwise `ReadUncommitted`, as in Kafka.
+    #[default]
+    Automatic,
 }
 
 /// Where a consumer continues if its group has no offset, or its position is not in the log.
@@ -168,12 +172,20 @@ impl Options {
             group_instance_id: None,
             rebalance_timeout: Duration::from_secs(300),
             session_timeout: Duration::from_secs(45),
-            isolation: Isolation::ReadUncommitted,
+            isolation: Isolation::Automatic,
             offset_reset: OffsetReset::Latest,
             fetch_wait: Duration::from_millis(100),
             fetch_bytes_max: 4 << 20,
             receive_buffer_bytes: 16 << 20,
             decompressed_bytes_max: 64 << 20,
+        }
+    }
+
+    pub(crate) fn reads_committed(&self) -> bool {
+        match self.isolation {
+            Isolation::ReadUncommitted => false,
+            Isolation::ReadCommitted => true,
+            Isolation::Automatic => self.transactional_id.is_some() && self.group_id.is_some(),
         }
     }
 

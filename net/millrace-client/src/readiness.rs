@@ -4,7 +4,7 @@ use protocol::ErrorCode as Code;
 
 use crate::context::Context;
 use crate::network::Lane;
-use crate::{Error, Topic, TopicPartition};
+use crate::{Error, ErrorClass, Topic, TopicPartition};
 
 /// The best explanation for a wait that has not ended.
 pub(crate) struct Obstacle {
@@ -27,8 +27,7 @@ impl From<Error> for Obstacle {
 }
 
 fn is_final(error: &Error) -> bool {
-    matches!(error, Error::Authentication { .. } | Error::Protocol { .. })
-        || error.code().is_some_and(|code| !code.known().is_retriable())
+    error.class() != ErrorClass::Repeat
 }
 
 /// Explains the wait for a response that any broker can give. One unusable address says nothing

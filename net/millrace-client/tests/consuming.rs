@@ -275,3 +275,26 @@ fn the_lag_counts_the_unread_offsets_that_the_isolation_allows() {
         );
     }
 }
+
+#[test]
+fn paused_partitions_keep_their_records_and_leave_room_for_the_others() {
+    let mut options = options();
+    options.receive_buffer_bytes = 1;
+    let mut world = World::new(options);
+    for partition in 0..2 {
+        append(&mut world, partition, 0..1000);
+        assign(&mut world, partition as i32, Start::Earliest);
+        world.run_ms(200);
+        assert_eq!(world.next_number(), Ok(Some(0)));
+        world.session.consumer().pause(world.topic.partition(partition as i32)).unwrap();
+        assert_eq!(world.next_number(), Ok(None));
+    }
+    world.silent.extend(0..3);
+    for number in 1..1000 {
+        for partition in [0, 1].map(|it| world.topic.partition(it)) {
+            world.session.consumer().resume(partition).unwrap();
+            assert_eq!(world.next_number(), Ok(Some(number)));
+            world.session.consumer().pause(partition).unwrap();
+        }
+    }
+}

@@ -1,7 +1,7 @@
 //! A transaction commits the positions of the records that were read for it, or they are read
 //! again.
 
-use millrace_client::{Error, Event, OffsetReset, Options, ProducerRecord, Start};
+use millrace_client::{Error, Event, OffsetReset, Options, ProducerRecord, Session, Start};
 use protocol::{ApiKey, ErrorCode};
 
 use crate::consuming::append;
@@ -275,7 +275,7 @@ fn the_group_decides_where_reading_continues_after_a_producer_is_dropped_during_
 }
 
 /// Copies up to two records, and fails at the one with this offset.
-fn transact(world: &mut World, failing_offset: i64) -> Result<usize, Error> {
+pub fn transact(world: &mut World, failing_offset: i64) -> Result<usize, Error> {
     let (mut producer, mut consumer) = world.session.split(0);
     let output = ProducerRecord::to(world.topic).partition(1);
     producer.transact(&mut consumer, 2, |record, producer| match record.offset {
@@ -307,4 +307,86 @@ fn transact_commits_the_records_before_a_stop() {
     assert!(matches!(transact(&mut world, 9), Err(Error::Stopped { .. })));
     world.run_ms(500);
     assert_eq!(world.brokers.coordinators.committed[&0], 3);
+}
+
+#[test]
+fn transact_returns_the_cause_of_an_abort_once_if_a_repetition_is_hopeless() {
+    for (api, code, is_hopeless) in [
+        (ApiKey::Produce, ErrorCode::InvalidRecord, true),
+        (ApiKey::Produce, ErrorCode::CorruptMessage, true),
+        (ApiKey::TxnOffsetCommit, ErrorCode::GroupAuthorizationFailed, true),
+        (ApiKey::TxnOffsetCommit, ErrorCode::IllegalGeneration, false),
+        (ApiKey::Produce, ErrorCode::TransactionAbortable, false),
+    ] {
+        let mut world = member(transactional(in_group()));
+        world.fault(api, Fault::Reject(code));
+        assert_eq!(transact(&mut world, 9), Ok(2));
+        world.run_ms(500);
+        if is_hopeless {
+            assert_eq!(transact(&mut world, 9).unwrap_err().code().unwrap().number(), code.code());
+        }
+        assert_eq!(transact(&mut world, 9), Ok(2));
+    }
+}
+
+#[test]
+fn an_abort_repeats_exactly_the_records_of_transact_wherever_the_offset_of_the_group_is() {
+    for committed in [None, Some((0, 0)), Some((0, 1)), Some((0, 3))] {
+        let mut world = member(transactional(in_group()));
+        world.brokers.coordinators.committed.extend(committed);
+        assert_eq!(world.next_number(), Ok(Some(0)));
+        assert_eq!(transact(&mut world, 2), Err(Error::BufferFull));
+        world.run_ms(500);
+        assert_eq!(world.read(), [1, 2]);
+    }
+}
+
+#[test]
+fn unassigning_a_partition_aborts_only_if_its_records_may_be_input() {
+    for (start, is_open, is_committed) in [
+        (Start::Earliest, false, true),
+        (Start::Earliest, true, false),
+        (Start::Committed, false, false),
+    ] {
+        let mut world = World::new(transactional(in_group()));
+        append(&mut world, 0, 0..3);
+        world.session.consumer().assign(world.topic.partition(0), start).unwrap();
+        world.run_ms(200);
+        assert_eq!(if is_open { copy(&mut world) } else { world.read() }, [0, 1, 2]);
+        world.session.consumer().unassign(world.topic.partition(0)).unwrap();
+        if !is_open {
+            begin(&mut world);
+        }
+        send_offsets(&mut world);
+        assert_eq!(commits(&mut world), is_committed);
+    }
+}
+
+#[test]
+fn a_successor_joins_the_group_as_the_member_that_it_has_fenced() {
+    let [first, successor, other] = [(1, "a"), (2, "a"), (3, "b")].map(|(seed, id)| {
+        let (mut world, mut options) = (World::unconnected(options()), in_group());
+        options.transactional_id = Some(id.into());
+        world.session = Session::new(options, seed).unwrap();
+        world.topic = world.session.topic("t").unwrap();
+        world.session.consumer().subscribe(&[world.topic]).unwrap();
+        world.run_ms(200);
+        world.brokers.coordinators.member_ids
+    });
+    assert!(first == successor && first != other);
+}
+
+#[test]
+fn a_fenced_member_leaves_its_place_to_its_successor() {
+    let mut world = copier();
+    world.brokers.coordinators.producer_epoch += 5;
+    world.run_ms(100);
+    assert!(matches!(world.news()[..], [Event::ProducerFailed { .. }, Event::Lost { .. }]));
+    world.requests.clear();
+    world.session.consumer().unsubscribe();
+    world.run_ms(5000);
+    assert_eq!(world.count(ApiKey::ConsumerGroupHeartbeat), 0);
+    world.session.consumer().subscribe(&[world.topic]).unwrap();
+    world.run_ms(200);
+    assert_eq!(world.brokers.coordinators.member_ids.len(), 2);
 }

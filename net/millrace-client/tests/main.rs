@@ -11,6 +11,7 @@ mod exactly_once;
 mod groups;
 mod logins;
 mod mock;
+mod model;
 mod producing;
 mod properties;
 mod readiness;

@@ -277,3 +277,22 @@ fn a_partition_can_stop_at_its_first_failed_record_until_it_is_resumed() {
     let statistics = world.session.statistics();
     assert_eq!((statistics.records_written, statistics.records_failed), (4, 7));
 }
+
+#[test]
+fn writes_resume_although_the_leader_awaits_the_retry_of_an_expired_batch() {
+    for (pipelined, expected) in [(2..2, "?W"), (2..3, "??W")] {
+        let mut world = warm(options());
+        world.blocked = Some(ApiKey::Produce);
+        world.send(0, 1..2);
+        world.run_ms(900);
+        world.send(0, pipelined);
+        world.run_ms(29_100);
+        (world.blocked, world.brokers.logs[0].awaits_retry) = (None, true);
+        world.disconnect(0);
+        world.run_ms(0);
+        world.send(0, 3..4);
+        world.run_ms(500);
+        assert_eq!(outcomes(&mut world), expected);
+        assert_eq!(world.brokers.logs[0].numbers(), [0, 3]);
+    }
+}

@@ -190,3 +190,22 @@ fn a_commit_that_was_sent_twice_leads_to_a_new_epoch_so_that_it_cannot_end_the_n
         assert_next_commits(&mut world);
     }
 }
+
+#[test]
+fn a_transaction_that_has_timed_out_counts_as_aborted_whichever_request_comes_next() {
+    let requests: [fn(&mut World); 3] = [
+        |_| {},
+        |world| world.send(0, 1..2),
+        |world| {
+            world.fault(ApiKey::TxnOffsetCommit, Fault::Reject(ErrorCode::InvalidProducerEpoch));
+            send_offset(world, 42);
+        },
+    ];
+    for request in requests {
+        let [_, mut world] = both();
+        world.brokers.coordinators.time_out(&mut world.brokers.logs);
+        request(&mut world);
+        assert!(matches!(commit(&mut world), Event::TransactionAborted { cause: Some(_), .. }));
+        assert_next_commits(&mut world);
+    }
+}

@@ -1,8 +1,9 @@
 //! What is fetched and not yet read, in the order of arrival, for all partitions.
 //!
 //! A batch is verified and decompressed when its first record is wanted, not during a poll.
+//! The entries of a paused partition are parked as reading reaches them.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
 use record::records::parse_record;
@@ -26,6 +27,8 @@ struct Entry {
     partition: TopicPartition,
     generation: u64,
     item: Item,
+    /// The batch that a pause or a resume has interrupted, with its decompressed records.
+    interrupted: Option<Box<(Reading, Vec<u8>)>>,
 }
 
 /// The first entry's first batch, while it is being read.
@@ -39,6 +42,7 @@ struct Reading {
 
 pub(super) struct Buffer {
     entries: VecDeque<Entry>,
+    parked: BTreeMap<TopicPartition, Vec<Entry>>,
     pub frames: Frames,
     bytes_max: usize,
     reading: Option<Reading>,
@@ -50,6 +54,7 @@ impl Buffer {
     pub fn new(options: &Options) -> Buffer {
         Buffer {
             entries: VecDeque::new(),
+            parked: BTreeMap::new(),
             frames: Frames::default(),
             bytes_max: options.receive_buffer_bytes,
             reading: None,
@@ -62,12 +67,19 @@ impl Buffer {
         self.entries.len()
     }
 
+    /// Parked entries alone do not fill it, or they would stop the other partitions.
     pub fn is_full(&self) -> bool {
-        self.frames.held_bytes() + self.entries.len() * size_of::<Entry>() >= self.bytes_max
+        !self.entries.is_empty()
+            && self.frames.held_bytes() + self.entries.len() * size_of::<Entry>() >= self.bytes_max
     }
 
     pub fn push(&mut self, partition: TopicPartition, cursor: &Cursor, item: Item) {
-        self.entries.push_back(Entry { partition, generation: cursor.generation, item });
+        self.entries.push_back(Entry {
+            partition,
+            generation: cursor.generation,
+            item,
+            interrupted: None,
+        });
     }
 
     /// Stops fetching. The application gets the error after the records before it.
@@ -81,6 +93,40 @@ impl Buffer {
             self.frames.release(span);
         }
         self.reading = None;
+    }
+
+    fn interrupt(&mut self) {
+        if let (Some(reading), Some(first)) = (self.reading.take(), self.entries.front_mut()) {
+            first.interrupted = Some(Box::new((reading, std::mem::take(&mut self.decompressed))));
+        }
+    }
+
+    #[cold]
+    fn park(&mut self, partition: TopicPartition) {
+        self.interrupt();
+        self.parked.entry(partition).or_default().extend(self.entries.pop_front());
+    }
+
+    /// Puts the partition's parked entries first.
+    pub fn unpark(&mut self, partition: TopicPartition) {
+        if let Some(parked) = self.parked.remove(&partition) {
+            self.interrupt();
+            parked.into_iter().rev().for_each(|entry| self.entries.push_front(entry));
+        }
+    }
+
+    /// Frees the parked entries that their cursors have discarded.
+    pub fn drop_discarded(&mut self, cursors: &Cursors) {
+        self.parked.retain(|partition, entries| {
+            let generation = cursors.all.get(partition).map(|it| it.generation);
+            let count = entries.partition_point(|it| Some(it.generation) != generation);
+            for entry in entries.drain(..count) {
+                if let Item::Batches(span, _) = entry.item {
+                    self.frames.release(span);
+                }
+            }
+            !entries.is_empty()
+        });
     }
 
     #[inline]
@@ -124,13 +170,17 @@ impl Buffer {
 
     /// Works off entries until the first is a batch with a record to read.
     #[inline]
-    fn find_record(&mut self, cursors: &mut Cursors) -> Result<Option<TopicPartition>, Error> {
-        while let Some(&mut Entry { partition, generation, ref mut item }) =
+    pub fn find_record(&mut self, cursors: &mut Cursors) -> Result<Option<TopicPartition>, Error> {
+        while let Some(&mut Entry { partition, generation, ref mut item, .. }) =
             self.entries.front_mut()
         {
             let cursor = cursors.all.get_mut(&partition).filter(|it| it.generation == generation);
             match (cursor, item, &self.reading) {
                 (None, ..) => {}
+                (Some(Cursor { is_paused: true, .. }), ..) => {
+                    self.park(partition);
+                    continue;
+                }
                 (Some(_), Item::Batches(..), Some(Reading { records_left: 1.., .. })) => {
                     return Ok(Some(partition));
                 }
@@ -163,9 +213,15 @@ impl Buffer {
     /// Verifies and decompresses the first entry's next batch, and skips its records before
     /// `offset`.
     fn open(&mut self, offset: i64) -> Result<Option<Reading>, Error> {
-        let Some(Entry { item: Item::Batches(span, filter), .. }) = self.entries.front_mut() else {
+        let Some(Entry { item: Item::Batches(span, filter), interrupted, .. }) =
+            self.entries.front_mut()
+        else {
             return Ok(None);
         };
+        if let Some((reading, decompressed)) = interrupted.take().map(|it| *it) {
+            self.decompressed = decompressed;
+            return Ok(Some(reading));
+        }
         let Some(fetched) = FetchedBatches::new(self.frames.get(span), 0, []).next() else {
             return Ok(None);
         };

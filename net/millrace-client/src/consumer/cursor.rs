@@ -61,6 +61,22 @@ pub(super) struct Ends {
     pub last_stable_offset: i64,
 }
 
+/// The records of an abort that were taken outside of its transaction.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Rewind {
+    from: Position,
+    /// Unknown during a seek.
+    to: Option<Position>,
+}
+
+impl Rewind {
+    /// The position after those that the group has committed.
+    pub fn target(self, committed: Position) -> Position {
+        let capped = self.to.filter(|to| to.offset < committed.offset).unwrap_or(committed);
+        if capped.offset > self.from.offset { capped } else { self.from }
+    }
+}
+
 /// A request that includes the partition.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Pending {
@@ -81,6 +97,8 @@ pub(super) struct Cursor {
     pub is_denied: bool,
     /// Where [`Start::Committed`] leads if the group has no offset: the latest rewind's target.
     pub rewound_to: Option<Position>,
+    /// Limits where the group's offset leads, from an abort until the next seek.
+    pub rewind: Option<Rewind>,
     pub fetching: Fetching,
     /// Of the latest successful fetch.
     pub ends: Option<Ends>,
@@ -101,6 +119,12 @@ pub(super) struct Cursor {
 impl Cursor {
     pub fn is_active(&self) -> bool {
         !self.is_paused && !self.is_revoked
+    }
+
+    pub fn forget_replayed(&mut self) {
+        if self.uncommitted.is_none_or(|it| it.input_from.is_none()) {
+            (self.uncommitted, self.before_seek) = (None, None);
+        }
     }
 
     fn is_pending(&self, serial: Serial) -> bool {
@@ -150,6 +174,7 @@ impl Cursors {
             before_seek: before_seek.filter(|_| position.is_none()),
             is_denied: former.is_some_and(|it| it.is_denied),
             rewound_to: rewound.map(|it| it.from).or(former.and_then(|it| it.rewound_to)),
+            rewind: None,
             fetching: position.map_or(Fetching::Locating(start), Fetching::From),
             ends: former.and_then(|it| it.ends),
             is_paused: false,
@@ -163,7 +188,20 @@ impl Cursors {
         self.all.insert(partition, cursor);
     }
 
-    pub fn remove(&mut self, partition: TopicPartition) {
+    /// Removes a partition. It was only a reference if the application chose where to start, and
+    /// leaves it outside of a transaction.
+    pub fn unassign(&mut self, partition: TopicPartition) -> Result<(), Error> {
+        self.progress.settle(&mut self.all);
+        let is_in_transaction = self.progress.counters.is_in_transaction();
+        let cursor = self.get(partition)?;
+        if !is_in_transaction && cursor.start != Start::Committed {
+            cursor.forget_replayed();
+        }
+        self.remove(partition);
+        Ok(())
+    }
+
+    fn remove(&mut self, partition: TopicPartition) {
         if let Some(mut cursor) = self.all.remove(&partition) {
             self.progress.abandon(partition, &mut cursor);
         }
@@ -188,7 +226,7 @@ impl Cursors {
     }
 
     /// Returns to the first uncommitted record of each partition. If the outcome of a commit is
-    /// unknown, only the group's coordinator knows which record that is.
+    /// unknown, or records may have been replayed, only the group's coordinator knows that record.
     #[cold]
     pub fn rewind(&mut self) {
         self.progress.settle(&mut self.all);
@@ -196,9 +234,14 @@ impl Cursors {
             let is_in_doubt = self.progress.is_at(partition, Stage::Committing);
             let Ok(cursor) = self.get(partition) else { continue };
             cursor.before_seek = None;
-            let Some(Uncommitted { from, .. }) = cursor.uncommitted.take() else { continue };
+            let Some(Uncommitted { from, input_from, .. }) = cursor.uncommitted.take() else {
+                continue;
+            };
             (cursor.start, cursor.rewound_to) = (Start::Committed, Some(from));
-            cursor.position = Some(from).filter(|_| !is_in_doubt);
+            let to = input_from.or(cursor.position);
+            let is_known = !is_in_doubt && to.is_some_and(|to| to.offset <= from.offset);
+            cursor.rewind = (!is_in_doubt).then_some(Rewind { from, to });
+            cursor.position = is_known.then_some(from);
             _ = self.discard(partition);
         }
         self.progress.on_rewound();

@@ -18,7 +18,7 @@ use super::message::{Fetched, Wanted, read_fetched, write_fetch};
 use crate::context::Context;
 use crate::network::{Call, Lane, Request, Response};
 use crate::wire::{Api, Parsed, ReadFields};
-use crate::{Error, Event, Isolation, OffsetReset, TopicPartition};
+use crate::{Error, Event, OffsetReset, TopicPartition};
 
 const SECOND_FETCH_WAIT_MAX: Duration = Duration::from_millis(10);
 
@@ -125,7 +125,7 @@ fn on_partition(
     match (fetched.code.known(), fetched.diverges_at) {
         (Code::None, None) if fetched.records.is_empty() => {}
         (Code::None, None) => {
-            let is_filtered = cx.options.isolation == Isolation::ReadCommitted;
+            let is_filtered = cx.options.reads_committed();
             let aborted = if is_filtered { fetched.aborted()? } else { Vec::new() };
             arrivals.announce(
                 partition,

@@ -3,7 +3,6 @@
 //! Small responses are copied into shared chunks. Copying a large one would hold up the poll, so
 //! its connection's buffer becomes a chunk, and the connection gets a spare one.
 
-use std::collections::VecDeque;
 use std::ops::Range;
 
 use crate::network::Input;
@@ -15,10 +14,11 @@ const SPARE_BYTES_MAX: usize = 64 << 20;
 /// Bytes in a chunk, which is kept until all its spans are released.
 #[derive(Debug)]
 pub(super) struct Span {
-    pub chunk: u64,
+    pub chunk: usize,
     pub range: Range<usize>,
 }
 
+#[derive(Default)]
 struct Chunk {
     bytes: Vec<u8>,
     is_shared: bool,
@@ -27,9 +27,11 @@ struct Chunk {
 
 #[derive(Default)]
 pub(super) struct Frames {
-    chunks: VecDeque<Chunk>,
-    /// The number of the first chunk.
-    first: u64,
+    /// Released in any order, because a paused partition keeps its own.
+    chunks: Vec<Chunk>,
+    /// The indexes of released chunks.
+    free: Vec<usize>,
+    newest: usize,
     /// The sum of the chunks' lengths.
     held_bytes: usize,
     spare_shared: Vec<Vec<u8>>,
@@ -42,10 +44,10 @@ impl Frames {
     }
 
     /// Keeps the input's last frame for this many spans. Returns its chunk and its start there.
-    pub fn keep(&mut self, input: &mut Input, span_count: usize) -> (u64, usize) {
+    pub fn keep(&mut self, input: &mut Input, span_count: usize) -> (usize, usize) {
         let frame = input.last_frame();
         let mut start = 0;
-        match self.chunks.back_mut() {
+        match self.chunks.get_mut(self.newest) {
             _ if frame.len() > SHARED_CHUNK_BYTES => {
                 let bytes;
                 (bytes, start) = input.exchange(self.spare_inputs.pop().unwrap_or_default());
@@ -67,23 +69,28 @@ impl Frames {
                 self.push(Chunk { bytes, is_shared: true, span_count });
             }
         }
-        (self.first + self.chunks.len() as u64 - 1, start)
+        (self.newest, start)
     }
 
     fn push(&mut self, chunk: Chunk) {
         self.held_bytes += chunk.bytes.len();
-        self.chunks.push_back(chunk);
+        self.newest = self.free.pop().unwrap_or(self.chunks.len());
+        match self.chunks.get_mut(self.newest) {
+            Some(released) => *released = chunk,
+            None => self.chunks.push(chunk),
+        }
     }
 
     #[inline]
     pub fn get(&self, span: &Span) -> &[u8] {
-        &self.chunks[(span.chunk - self.first) as usize].bytes[span.range.clone()]
+        &self.chunks[span.chunk].bytes[span.range.clone()]
     }
 
     pub fn release(&mut self, span: Span) {
-        self.chunks[(span.chunk - self.first) as usize].span_count -= 1;
-        while let Some(chunk) = self.chunks.pop_front_if(|chunk| chunk.span_count == 0) {
-            self.first += 1;
+        self.chunks[span.chunk].span_count -= 1;
+        if self.chunks[span.chunk].span_count == 0 {
+            let chunk = std::mem::take(&mut self.chunks[span.chunk]);
+            self.free.push(span.chunk);
             self.held_bytes -= chunk.bytes.len();
             let spares =
                 if chunk.is_shared { &mut self.spare_shared } else { &mut self.spare_inputs };

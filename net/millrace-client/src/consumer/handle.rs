@@ -5,9 +5,7 @@ use super::cursor::Position;
 use super::receiver::{Group, Receiver};
 use crate::context::Context;
 use crate::metadata::Metadata;
-use crate::{
-    ConsumerRecord, Error, GroupOffsets, Isolation, RequestId, Start, Topic, TopicPartition,
-};
+use crate::{ConsumerRecord, Error, GroupOffsets, RequestId, Start, Topic, TopicPartition};
 
 const NO_GROUP: Error =
     Error::WrongState { problem: "subscriptions and committed offsets need the option group_id" };
@@ -55,9 +53,8 @@ impl Consumer<'_> {
     /// [`Error::WrongState`] for a member of a group, or if the partition is not assigned.
     pub fn unassign(&mut self, partition: TopicPartition) -> Result<(), Error> {
         self.check_not_subscribed()?;
-        self.receiver.cursors.get(partition)?;
-        self.receiver.cursors.remove(partition);
-        Ok(())
+        self.receiver.follow_aborts();
+        self.receiver.cursors.unassign(partition)
     }
 
     fn check_not_subscribed(&self) -> Result<(), Error> {
@@ -117,12 +114,12 @@ impl Consumer<'_> {
     }
 
     /// The distance from the position to the [high watermark](Self::high_watermark), or with
-    /// [`Isolation::ReadCommitted`] to the first open transaction.
+    /// [`ReadCommitted`](crate::Isolation::ReadCommitted) to the first open transaction.
     pub fn lag(&self, partition: TopicPartition) -> Option<i64> {
         let ends = self.receiver.cursors.all.get(&partition)?.ends?;
-        let end = match self.cx.options.isolation {
-            Isolation::ReadUncommitted => ends.high_watermark,
-            Isolation::ReadCommitted => ends.last_stable_offset,
+        let end = match self.cx.options.reads_committed() {
+            false => ends.high_watermark,
+            true => ends.last_stable_offset,
         };
         Some(end.saturating_sub(self.position(partition)?).max(0))
     }
@@ -151,12 +148,12 @@ impl Consumer<'_> {
         Ok(())
     }
 
-    /// Stops reading a partition at its position. The connections to its replicas stay open.
+    /// Stops reading a partition at its position. Its fetched records and connections are kept.
     ///
     /// # Errors
     /// [`Error::WrongState`] if the partition is not assigned.
     pub fn pause(&mut self, partition: TopicPartition) -> Result<(), Error> {
-        self.receiver.cursors.discard(partition).map(|cursor| cursor.is_paused = true)
+        self.receiver.cursors.get(partition).map(|cursor| cursor.is_paused = true)
     }
 
     /// Continues a partition that was paused, or stopped by an error.
@@ -164,8 +161,7 @@ impl Consumer<'_> {
     /// # Errors
     /// [`Error::WrongState`] if the partition is not assigned.
     pub fn resume(&mut self, partition: TopicPartition) -> Result<(), Error> {
-        self.receiver.has_work = true;
-        self.receiver.cursors.get(partition).map(|cursor| cursor.is_paused = false)
+        self.receiver.resume(partition)
     }
 
     /// A topic that is denied or `is_failing` would fail every commit, so it counts only while

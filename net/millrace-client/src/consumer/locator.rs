@@ -6,7 +6,6 @@ use protocol::ErrorCode as Code;
 use super::buffer::{Buffer, Item};
 use super::commits::Commits;
 use super::cursor::{Cursor, Cursors, Fetching, Pending, Position};
-use super::message::write_isolation;
 use crate::context::Context;
 use crate::metadata::{Coordinator, Leader};
 use crate::network::{Call, Lane, Response};
@@ -85,11 +84,11 @@ pub(super) fn list_offsets(cx: &mut Context, cursors: &mut Cursors) {
     }
     wanted.sort_by_key(|(leader, ..)| leader.broker);
     for wanted in wanted.chunk_by(|a, b| a.0.broker == b.0.broker) {
-        let (broker, isolation) = (wanted[0].0.broker, cx.options.isolation);
+        let (broker, reads_committed) = (wanted[0].0.broker, cx.options.reads_committed());
         let Some(connection) = cx.leader_connection(broker, Lane::Metadata) else { continue };
         let serial = cx.send(connection, Call::ListOffsets, Api::LIST_OFFSETS, |out, metadata| {
             out.put_i32(-1); // replica_id
-            write_isolation(out, isolation);
+            out.put_u8(reads_committed.into());
             out.topics(
                 wanted,
                 |(_, partition, _)| partition.topic,
@@ -214,7 +213,10 @@ pub(super) fn on_committed(
     for (partition, code, position) in results {
         let Some(cursor) = cursors.take_pending(partition, response.serial) else { continue };
         match code.known() {
-            Code::None if position.offset >= 0 => found(partition, cursor, buffer, position),
+            Code::None if position.offset >= 0 => {
+                let position = cursor.rewind.map_or(position, |it| it.target(position));
+                found(partition, cursor, buffer, position);
+            }
             Code::None => match cursor.rewound_to {
                 Some(position) => found(partition, cursor, buffer, position),
                 None => fall_back(cx, partition, cursor, buffer, Error::NoCommittedOffset),

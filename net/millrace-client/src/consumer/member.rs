@@ -3,6 +3,9 @@
 //! Every heartbeat has all fields, so a lost response needs no special case. The partitions that
 //! the member reports as its own are those with cursors. A revoked one keeps its cursor until the
 //! application has seen the event and the commits have ended, so no two members read it at once.
+//!
+//! A transactional client derives its member id from its transactional id. To the coordinator, its
+//! successor is the same member joining again, so no partition waits for a session to expire.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -18,7 +21,7 @@ use crate::metadata::{Coordinator, Metadata};
 use crate::network::Call;
 use crate::options::millis;
 use crate::wire::{Api, Parsed, ReadFields, WriteFields};
-use crate::{Error, Event, Start, Topic, TopicPartition};
+use crate::{Error, Event, Options, Start, Topic, TopicPartition};
 
 const JOIN_EPOCH: i32 = 0;
 const LEAVE_EPOCH: i32 = -1;
@@ -42,6 +45,8 @@ impl Membership {
 
 pub(super) struct Member {
     pub membership: Membership,
+    /// The random id, while the member has the one that it shares with its successor.
+    own_id: Option<String>,
     /// Empty while the member is leaving, and afterwards.
     pub topics: Vec<Topic>,
     /// Whether the coordinator may know the member.
@@ -66,14 +71,25 @@ pub(super) struct Member {
     retry_at: Duration,
 }
 
+/// FNV-1a, because a successor may be built with another release or compiler.
+fn shared_id(options: &Options) -> Option<u128> {
+    const BASIS: u128 = 0x6c62_272e_07bb_0142_62b8_2175_6295_c58d;
+    const PRIME: u128 = (1 << 88) + 0x13b;
+    let instance = options.group_instance_id.iter().flat_map(|id| id.bytes());
+    let bytes = options.transactional_id.as_ref()?.bytes().chain([0xff]).chain(instance);
+    Some(bytes.fold(BASIS, |hash, byte| (hash ^ u128::from(byte)).wrapping_mul(PRIME)))
+}
+
 impl Member {
-    pub fn new(seed: u128, instance_id: Option<String>) -> Member {
+    pub fn new(seed: u128, options: &Options) -> Member {
+        let (shared, text) = (shared_id(options), |id| Uuid::from_u128(id).to_string());
         Member {
             membership: Membership {
-                id: Uuid::from_u128(seed).to_string(),
+                id: text(shared.unwrap_or(seed)),
                 epoch: JOIN_EPOCH,
-                instance_id,
+                instance_id: options.group_instance_id.clone(),
             },
+            own_id: shared.map(|_| text(seed)),
             topics: Vec::new(),
             has_joined: false,
             target: None,
@@ -142,10 +158,11 @@ impl Member {
             return;
         }
 
-        self.reconcile(cx, cursors);
         if self.pending.is_some() {
             return coordinator.watch(cx);
         }
+        // Only now, or the response could renew the epoch for a partition that was not reported.
+        self.reconcile(cx, cursors);
         let is_due = match self.is_leaving() {
             true => !is_committing || self.doubts_epoch,
             false => self.has_news || cx.clock.has_reached(self.heartbeat_at),
@@ -269,6 +286,25 @@ impl Member {
             self.on_removed(cx, cursors);
         }
         has_expired
+    }
+
+    /// Ends the subscription without leaving the group, which would remove the successor. Returns
+    /// whether there was one.
+    pub fn yield_to_successor(
+        &mut self,
+        cx: &mut Context,
+        coordinator: &Coordinator,
+        cursors: &mut Cursors,
+    ) -> bool {
+        let Some(own_id) = self.own_id.take() else { return false };
+        self.membership.id = own_id;
+        let was_active = self.is_active();
+        if was_active {
+            coordinator.disconnect(cx);
+            self.topics.clear();
+            self.on_removed(cx, cursors);
+        }
+        was_active
     }
 
     /// Returns the error if the group has removed the member.

@@ -12,7 +12,7 @@ use crate::metadata::{Leader, Metadata};
 use crate::network::Serial;
 use crate::options::millis;
 use crate::wire::{Parsed, ReadFields, WriteFields};
-use crate::{ErrorCode, Isolation, Options, TopicPartition};
+use crate::{ErrorCode, Options, TopicPartition};
 
 const REPLICA_ID_UNTIL: i16 = 14;
 const DIVERGING_EPOCH_TAG: u32 = 0;
@@ -54,10 +54,6 @@ impl Fetched<'_> {
     }
 }
 
-pub(super) fn write_isolation(out: &mut Vec<u8>, isolation: Isolation) {
-    out.put_u8((isolation == Isolation::ReadCommitted).into());
-}
-
 pub(super) fn write_fetch(
     out: &mut Vec<u8>,
     version: i16,
@@ -72,7 +68,7 @@ pub(super) fn write_fetch(
     out.put_i32(millis(wait));
     out.put_i32(1); // min_bytes
     out.put_i32(options.fetch_bytes_max as i32);
-    write_isolation(out, options.isolation);
+    out.put_u8(options.reads_committed().into());
     out.put_i32(0); // session_id
     out.put_i32(-1); // session_epoch
     let id = |out: &mut Vec<u8>, topic| out.put_slice(metadata.id(topic).as_bytes());

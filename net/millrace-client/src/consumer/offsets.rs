@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::{Relaxed, SeqCst};
-use std::sync::atomic::{AtomicU8, AtomicU64};
+use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU64};
 
 use protocol::Uuid;
 
@@ -21,6 +21,7 @@ use crate::{Topic, TopicPartition};
 pub(crate) struct Counters {
     records: AtomicU64,
     aborts: AtomicU64,
+    is_in_transaction: AtomicBool,
 }
 
 impl Counters {
@@ -36,6 +37,16 @@ impl Counters {
         let number = self.records() + 1;
         self.records.store(number, Relaxed);
         number
+    }
+
+    /// Whether a transaction is known to be open for the records that are taken now.
+    #[inline]
+    pub fn is_in_transaction(&self) -> bool {
+        self.is_in_transaction.load(Relaxed)
+    }
+
+    pub fn set_in_transaction(&self, is_in_transaction: bool) {
+        self.is_in_transaction.store(is_in_transaction, Relaxed);
     }
 
     #[inline]

@@ -2,6 +2,9 @@
 //!
 //! Each such record is covered by the next offsets that commit, or read again after an abort. If
 //! its partition leaves before a transaction has its offset, no offsets are valid until an abort.
+//!
+//! A record that is taken inside a transaction is input. One that is taken outside may be read
+//! ahead for the next transaction, or only replayed: it is input unless the group has committed it.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -21,6 +24,8 @@ const UNSENT_MAX: usize = 1024;
 pub(super) struct Uncommitted {
     /// The position before all of them.
     pub from: Position,
+    /// The position before those that were taken inside a transaction.
+    pub input_from: Option<Position>,
     /// Bounds of their numbers among all records of the consumer.
     first: u64,
     last: u64,
@@ -41,10 +46,29 @@ impl Progress {
     #[inline]
     pub fn on_record(&self, cursor: &mut Cursor) {
         let (Some(from), number) = (cursor.position, self.counters.count_record()) else { return };
-        let all = cursor.uncommitted.get_or_insert(Uncommitted { from, first: number, last: 0 });
+        let all = cursor.uncommitted.get_or_insert(Uncommitted {
+            from,
+            input_from: None,
+            first: number,
+            last: 0,
+        });
         all.last = number;
         if from.offset < all.from.offset {
             all.from = from;
+        }
+        if all.input_from.is_none_or(|it| from.offset < it.offset)
+            && self.counters.is_in_transaction()
+        {
+            all.input_from = Some(from);
+        }
+    }
+
+    /// The next transaction takes all its input itself, so records from outside were only replayed.
+    pub fn forget_replayed(&mut self, cursors: &mut BTreeMap<TopicPartition, Cursor>) {
+        self.settle(cursors);
+        if self.outstanding.is_empty() {
+            cursors.values_mut().for_each(Cursor::forget_replayed);
+            self.has_lost_input = false;
         }
     }
 

@@ -13,9 +13,10 @@ use super::{locator, recreation};
 use crate::context::Context;
 use crate::metadata::Coordinator;
 use crate::network::{Call, Input, Lane, Lost, Response, Role};
+use crate::producer::Fencing;
 use crate::readiness::{Obstacle, Readiness, awaiting_coordinator, check_leader};
 use crate::wire::Parsed;
-use crate::{Error, Options};
+use crate::{Error, Options, TopicPartition};
 
 /// The parts that need a group id.
 pub(super) struct Group {
@@ -42,13 +43,16 @@ pub(crate) struct Receiver {
     pub can_fetch: bool,
     /// Whether the buffer was full at the last fetch.
     pub(super) awaits_room: bool,
+    /// The records that a resume brings back end the next wait, as if they had arrived in it.
+    has_resumed: bool,
+    resume_count: usize,
 }
 
 impl Receiver {
     pub fn new(options: &Options, seed: u128) -> Receiver {
         let group = options.group_id.as_deref().map(|id| Group {
             coordinator: Coordinator::new(Role::Group, id),
-            member: Member::new(seed, options.group_instance_id.clone()),
+            member: Member::new(seed, options),
             commits: Commits::default(),
         });
         Receiver {
@@ -60,6 +64,8 @@ impl Receiver {
             has_work: false,
             can_fetch: false,
             awaits_room: false,
+            has_resumed: false,
+            resume_count: 0,
         }
     }
 
@@ -73,16 +79,36 @@ impl Receiver {
     pub fn follow_aborts(&mut self) {
         if self.cursors.progress.take_abort() {
             self.cursors.rewind();
+            // The group may have rejected the offsets.
+            self.group.iter_mut().for_each(|group| group.member.hurry());
             self.has_work = true;
         }
+    }
+
+    /// If a record is fetched, makes it the first input of a transaction, and returns the counters.
+    pub fn begin_input(&mut self) -> Result<Option<Arc<Counters>>, Error> {
+        self.follow_aborts();
+        self.can_fetch |= self.awaits_room;
+        Ok(self.buffer.find_record(&mut self.cursors)?.map(|_| {
+            self.cursors.progress.forget_replayed(&mut self.cursors.all);
+            self.cursors.progress.counters.clone()
+        }))
+    }
+
+    pub(super) fn resume(&mut self, partition: TopicPartition) -> Result<(), Error> {
+        let was_paused = std::mem::take(&mut self.cursors.get(partition)?.is_paused);
+        self.buffer.unpark(partition);
+        self.has_resumed |= was_paused && self.buffer.entry_count() > 0;
+        self.has_work = true;
+        Ok(())
     }
 
     pub fn read_count(&self) -> u64 {
         self.cursors.progress.counters.records()
     }
 
-    pub fn entry_count(&self) -> usize {
-        self.buffer.entry_count()
+    pub fn output_count(&self) -> usize {
+        self.buffer.entry_count() + self.resume_count
     }
 
     /// Whether no commit is unfinished, and no departure from the group.
@@ -120,12 +146,17 @@ impl Receiver {
         }
     }
 
-    /// While the producer `is_fencing`, its predecessor may still move the committed offsets.
-    pub fn run(&mut self, cx: &mut Context, is_fencing: bool) {
+    pub fn run(&mut self, cx: &mut Context, fencing: Fencing) {
         self.follow_aborts();
         self.has_work = false;
+        self.resume_count += usize::from(std::mem::take(&mut self.has_resumed));
         self.follow_topics(cx);
         if let Some(group) = &mut self.group {
+            if fencing == Fencing::Fenced
+                && group.member.yield_to_successor(cx, &group.coordinator, &mut self.cursors)
+            {
+                group.commits.fail_all(cx, &Error::broker(protocol::ErrorCode::ProducerFenced));
+            }
             if group.member.expire(cx, &group.coordinator, &mut self.cursors) {
                 group.commits.fail_all(cx, &Error::TimedOut);
             }
@@ -141,8 +172,9 @@ impl Receiver {
                 cx.retry_time();
             }
             let has_commits = has_transactional_offsets || !commits.is_idle();
-            member.run(cx, coordinator, &mut self.cursors, has_commits);
-            if !is_fencing {
+            // Until then, the predecessor is the member, and may move the committed offsets.
+            if fencing.has_ended() {
+                member.run(cx, coordinator, &mut self.cursors, has_commits);
                 locator::fetch_committed(cx, &mut self.cursors, coordinator, commits);
             }
         }
@@ -167,6 +199,7 @@ impl Receiver {
         if self.can_fetch {
             return;
         }
+        self.buffer.drop_discarded(&self.cursors);
         self.fetcher.run(cx, &mut self.cursors, &mut self.buffer);
         self.awaits_room = self.buffer.is_full();
     }

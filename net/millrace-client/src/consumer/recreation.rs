@@ -31,7 +31,11 @@ pub(super) fn restart(
     buffer: &mut Buffer,
 ) {
     let Ok(cursor) = cursors.get(partition) else { return };
-    if cursor.is_paused || cursor.fetching == Fetching::Stopped {
+    if cursor.is_paused {
+        _ = cursors.discard(partition);
+        return;
+    }
+    if cursor.fetching == Fetching::Stopped {
         return;
     }
     let (topic_id, cause) =

@@ -178,37 +178,59 @@ impl Producer<'_> {
     /// # Errors
     /// An error of `process` or [`Consumer::offsets`] aborts the transaction. After
     /// [`Error::Stopped`], the earlier records are still committed. Otherwise as
-    /// [`begin_transaction`](Self::begin_transaction).
+    /// [`begin_for`](Self::begin_for).
     pub fn transact<E: From<Error>>(
         &mut self,
         consumer: &mut Consumer<'_>,
         records_max: usize,
         mut process: impl FnMut(ConsumerRecord<'_>, &mut Self) -> Result<(), E>,
     ) -> Result<usize, E> {
-        let transactions = self.sender.transactions.as_ref().ok_or(NOT_TRANSACTIONAL)?;
-        if transactions.is_ending() {
+        if records_max == 0 {
+            return Ok(self.can_begin().map(|_| 0)?);
+        }
+        if !self.begin_for(consumer)? {
             return Ok(0);
         }
-        // No record is taken unless its transaction can begin.
-        transactions.check_idle()?;
-        self.cx.events.check_room()?;
         let (mut count, mut read, mut processed) = (0, Ok(()), Ok(()));
         while count < records_max && processed.is_ok() {
             let next = consumer.next_record().map_err(|error| read = Err(error));
             let Ok(Some(record)) = next else { break };
-            if count == 0 {
-                self.begin_transaction()?;
-            }
             count += 1;
             processed = process(record, self);
         }
-        if count > 0 {
-            let added = consumer.offsets().and_then(|offsets| self.send_offsets(offsets));
-            let ended = self.transactions()?.end(processed.is_ok() && added.is_ok());
-            processed?;
-            added.and(ended)?;
-        }
+        let added = consumer.offsets().and_then(|offsets| self.send_offsets(offsets));
+        let ended = self.transactions()?.end(processed.is_ok() && added.is_ok());
+        processed?;
+        added.and(ended)?;
         Ok(read.map(|()| count)?)
+    }
+
+    /// The first step of [`transact`](Self::transact): opens a transaction if the previous one has
+    /// ended and the consumer has a record, and returns whether it did.
+    ///
+    /// Its input begins with that record. No abort returns to records that were taken outside of
+    /// transactions before it, such as those of a replay.
+    ///
+    /// # Errors
+    /// Once, the [hopeless](crate::ErrorClass::Hopeless) cause that has turned the previous commit
+    /// into an abort. Otherwise as [`begin_transaction`](Self::begin_transaction) and
+    /// [`Consumer::next_record`].
+    pub fn begin_for(&mut self, consumer: &mut Consumer<'_>) -> Result<bool, Error> {
+        if !self.can_begin()? {
+            return Ok(false);
+        }
+        let Some(counters) = consumer.receiver.begin_input()? else { return Ok(false) };
+        self.transactions()?.begin(Some(counters)).map(|()| true)
+    }
+
+    fn can_begin(&mut self) -> Result<bool, Error> {
+        let transactions = self.sender.transactions.as_mut().ok_or(NOT_TRANSACTIONAL)?;
+        if transactions.is_ending() {
+            return Ok(false);
+        }
+        transactions.check_idle()?;
+        self.cx.events.check_room()?;
+        transactions.hopeless.take().map_or(Ok(true), Err)
     }
 
     /// Opens a transaction. Records may follow at once.
@@ -219,7 +241,7 @@ impl Producer<'_> {
     /// [`Event::ProducerFailed`](crate::Event::ProducerFailed).
     pub fn begin_transaction(&mut self) -> Result<(), Error> {
         self.cx.events.check_room()?;
-        self.transactions()?.begin()
+        self.transactions()?.begin(None)
     }
 
     /// Commits a consumer's [offsets](crate::Consumer::offsets) if the transaction commits.

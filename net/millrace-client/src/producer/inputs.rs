@@ -15,6 +15,8 @@ pub(super) struct Inputs {
     /// Its count of records at the start of the transaction, and at the latest output.
     read_before: u64,
     read_before_output: u64,
+    /// Of the consumer that the open transaction was begun for.
+    begun_for: Option<Arc<Counters>>,
     /// The number of the last record that its latest offsets in the transaction cover.
     covered: Option<u64>,
     /// Whether the application has asked for a commit, and so has sent all its offsets.
@@ -34,6 +36,7 @@ impl Inputs {
             own,
             read_before: 0,
             read_before_output: 0,
+            begun_for: None,
             covered: None,
             has_all_offsets: false,
             rewound: None,
@@ -78,8 +81,14 @@ impl Inputs {
         self.own.as_ref().map_or(0, |own| own.records())
     }
 
-    pub fn on_begun(&mut self) {
-        self.read_before = self.read_count();
+    pub fn on_begun(&mut self, consumer: Option<Arc<Counters>>) {
+        (self.read_before, self.begun_for) = (self.read_count(), consumer);
+        self.own.iter().chain(&self.begun_for).for_each(|it| it.set_in_transaction(true));
+    }
+
+    /// The transaction takes no more input.
+    pub fn close(&mut self) {
+        self.own.iter().chain(&self.begun_for.take()).for_each(|it| it.set_in_transaction(false));
     }
 
     #[inline]
@@ -142,12 +151,17 @@ impl Inputs {
     /// Makes the consumers read again what they have not committed.
     pub fn rewind(&self) {
         let others = self.queued.iter().chain(&self.waiting).map(GroupOffsets::counters);
-        self.own.iter().chain(others).for_each(|counters| counters.count_abort());
+        self.own
+            .iter()
+            .chain(&self.begun_for)
+            .chain(others)
+            .for_each(|counters| counters.count_abort());
     }
 
     /// The producer will never learn how the transaction ends.
     pub fn abandon(&mut self) {
         self.rewind();
+        self.close();
         self.queued.clear();
         self.waiting.clear();
     }

@@ -17,3 +17,4 @@ pub(crate) use handle::WallTime;
 pub use partitioner::Partitioner;
 pub use record::{Delivery, Outcome, ProducerRecord};
 pub(crate) use sender::Sender;
+pub(crate) use transaction::Fencing;

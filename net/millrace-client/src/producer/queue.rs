@@ -3,9 +3,10 @@
 //! - Only the first [`WINDOW`] batches are sent, because a broker remembers that many.
 //! - A batch keeps its sequence in every retry, at any leader. Retries begin at the first batch,
 //!   once no attempt is pending.
-//! - A batch that fails leaves a gap in the sequences. When the broker reports the gap, the
-//!   partition begins a new epoch, which fences attempts that are still on their way. Only batches
-//!   that are certainly not written get new sequences; the others end as unknown.
+//! - A batch that fails may leave a gap in the sequences. The partition then begins a new epoch,
+//!   which fences attempts that are still on their way: at once, or if later batches have sequences,
+//!   when the broker rejects those. Only batches that are certainly not written get new sequences;
+//!   the others end as unknown.
 //! - A batch that is too large is halved, once no attempt is pending. Its records keep their
 //!   sequence numbers, which a broker accepts only once, so this is safe even if an earlier attempt
 //!   wrote them. It can push batches that have sequences out of the window.
@@ -21,7 +22,7 @@ use record::{ProducerFields, increment_sequence};
 use super::batch::{Attempt, Batch, BatchPool};
 use crate::clock::Clock;
 use crate::network::Serial;
-use crate::{Error, Outcome};
+use crate::{Error, ErrorClass, Outcome};
 
 const WINDOW: usize = 5;
 /// How long a confirmation is relied on. Brokers forget an idle producer after a day by default.
@@ -39,7 +40,9 @@ pub(super) struct Queue {
     /// The id that the coordinator gave, and the fields of the next new batch under it.
     numbering: Option<(ProducerId, ProducerFields)>,
     confirmed_at: Option<Duration>,
-    /// The broker's report of a gap before the first batch.
+    /// The failure of the latest finished batch that had a sequence in this epoch.
+    possible_gap: Option<Error>,
+    /// Why the first batch needs a new epoch.
     gap: Option<Error>,
     /// Whether a batch of the window is marked as too large.
     needs_split: bool,
@@ -136,6 +139,24 @@ impl Queue {
         }
     }
 
+    /// Notes failed batches. Millrace does not report a gap while it expects a retry to fill it.
+    pub fn find_gap(&mut self) {
+        let mut numbered = self
+            .batches
+            .iter()
+            .filter(|it| it.numbering.is_some() || it.outcome.is_none())
+            .peekable();
+        while let Some(finished) = numbered.next_if(|it| it.outcome.is_some()) {
+            self.possible_gap = finished.failure().cloned();
+        }
+        if self.possible_gap.is_some() {
+            self.confirmed_at = None;
+            if numbered.next().is_none_or(|next| next.numbering.is_none()) {
+                self.gap = self.possible_gap.take();
+            }
+        }
+    }
+
     /// Begins a new epoch if a gap calls for one. Returns the producer id if it has no epochs left.
     pub fn close_gap(&mut self) -> Option<ProducerId> {
         if self.gap.is_none() || self.is_in_flight() {
@@ -150,7 +171,7 @@ impl Queue {
             }
             batch.numbering = None;
         }
-        self.confirmed_at = None;
+        (self.confirmed_at, self.possible_gap) = (None, None);
         let (_, next) = self.numbering.as_mut()?;
         if next.producer_epoch == i16::MAX {
             return self.numbering.take().map(|(given, _)| given);
@@ -220,12 +241,13 @@ impl Queue {
             Code::OutOfOrderSequenceNumber | Code::UnknownProducerId if can_bump => {
                 self.gap = Some(error);
             }
+            Code::NotLeaderOrFollower if position == 0 && self.possible_gap.is_some() => {
+                self.gap = Some(error);
+            }
             code if is_too_large(code) && batch.tokens.len() > 1 => {
                 (batch.is_too_large, self.needs_split) = (true, true);
             }
-            // Retriable to Kafka, but also its response to a null key for a compacted topic.
-            Code::CorruptMessage => batch.fail(error),
-            code if code.is_retriable() => {}
+            code if code.is_retriable() && error.class() == ErrorClass::Repeat => {}
             _ => batch.fail(error),
         }
     }

@@ -16,7 +16,7 @@ use super::batch::Attempt;
 use super::inputs::Inputs;
 use super::message::{PartitionResult, read_producer_id, read_results, write_init_producer_id};
 use super::queue::{ProducerId, is_too_large};
-use super::transaction::Transactions;
+use super::transaction::{Fencing, Transactions};
 use crate::consumer::Counters;
 use crate::context::Context;
 use crate::metadata::Inquiry;
@@ -80,7 +80,7 @@ impl Sender {
     pub fn is_idle(&self) -> bool {
         self.accumulator.active.is_empty()
             && !self.transactions.as_ref().is_some_and(Transactions::is_ending)
-            && !self.is_fencing()
+            && self.fencing() != Fencing::Pending
     }
 
     /// Whether it has its id, and connections to all leaders of the topics that it produces to.
@@ -103,9 +103,8 @@ impl Sender {
         }
     }
 
-    /// Whether an earlier producer with the transactional id may still commit.
-    pub fn is_fencing(&self) -> bool {
-        self.transactions.as_ref().is_some_and(Transactions::is_fencing)
+    pub fn fencing(&self) -> Fencing {
+        self.transactions.as_ref().map_or(Fencing::Done, Transactions::fencing)
     }
 
     /// How many records are written, and how many have failed.
@@ -164,6 +163,9 @@ impl Sender {
                 queue.fail_all(&error);
             }
             queue.split(pool);
+            if self.transactions.is_none() {
+                queue.find_gap();
+            }
             if queue.close_gap().is_some_and(|exhausted| self.id == Some(exhausted)) {
                 self.id = None;
             }

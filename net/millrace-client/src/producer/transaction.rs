@@ -5,8 +5,12 @@
 //! which restarts the sequences and fences batches that are still on their way: in version 2 by
 //! EndTxn itself, in version 1 by an InitProducerId after it. So does a commit after a lost
 //! request, which could otherwise arrive late and end the next transaction (KAFKA-17754).
+//!
+//! A transaction's timeout and a successor both bump the epoch. The client aborts to tell them
+//! apart: in version 2, the coordinator accepts that abort only after a timeout.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::BufMut;
@@ -16,12 +20,13 @@ use protocol::wire::Reader;
 use super::inputs::Inputs;
 use super::message::{read_producer_id, write_init_producer_id, write_producer_id};
 use super::queue::ProducerId;
+use crate::consumer::Counters;
 use crate::context::Context;
 use crate::metadata::{Coordinator, Metadata, read_topic_ids, write_request};
 use crate::network::{Call, Response, Role};
 use crate::options::millis;
 use crate::wire::{Api, Parsed, ReadFields, WriteFields, decisive_code, is_unknown_topic};
-use crate::{Error, Event, GroupOffsets, TopicPartition};
+use crate::{Error, ErrorClass, Event, GroupOffsets, TopicPartition};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Phase {
@@ -31,6 +36,22 @@ enum Phase {
     Aborting,
     /// For good.
     Failed,
+}
+
+/// How a producer stands to the others with its transactional id.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Fencing {
+    /// An earlier one may still commit.
+    Pending,
+    Done,
+    /// A later one has taken over.
+    Fenced,
+}
+
+impl Fencing {
+    pub fn has_ended(self) -> bool {
+        matches!(self, Fencing::Done | Fencing::Fenced)
+    }
 }
 
 #[derive(Debug)]
@@ -59,6 +80,8 @@ pub(super) struct Transactions {
     phase: Phase,
     /// Why the transaction cannot commit, or why the producer has failed.
     failure: Option<Error>,
+    /// Why the latest commit became an abort, if a repetition would fail in the same way.
+    pub hopeless: Option<Error>,
     /// Whether the coordinator may know the transaction.
     is_started: bool,
     /// Version 1 only.
@@ -83,6 +106,7 @@ impl Transactions {
             is_v2: false,
             phase: Phase::Idle,
             failure: None,
+            hopeless: None,
             is_started: false,
             added: BTreeSet::new(),
             inputs,
@@ -107,9 +131,13 @@ impl Transactions {
         matches!(self.phase, Phase::Committing | Phase::Aborting)
     }
 
-    /// Whether an earlier producer with this id may still commit.
-    pub fn is_fencing(&self) -> bool {
-        self.producer.is_none() && self.phase != Phase::Failed
+    pub fn fencing(&self) -> Fencing {
+        match (self.phase, self.failure.as_ref().map(Error::class)) {
+            (Phase::Failed, Some(ErrorClass::Fenced)) => Fencing::Fenced,
+            (Phase::Failed, _) => Fencing::Done,
+            _ if self.producer.is_none() => Fencing::Pending,
+            _ => Fencing::Done,
+        }
     }
 
     /// Whether it has the epoch for its next batch. Errors: that of a failed producer.
@@ -152,10 +180,10 @@ impl Transactions {
         self.check_phase(Phase::Idle)
     }
 
-    pub fn begin(&mut self) -> Result<(), Error> {
+    pub fn begin(&mut self, consumer: Option<Arc<Counters>>) -> Result<(), Error> {
         self.check_idle()?;
-        self.phase = Phase::Open;
-        self.inputs.on_begun();
+        (self.phase, self.hopeless) = (Phase::Open, None);
+        self.inputs.on_begun(consumer);
         Ok(())
     }
 
@@ -166,6 +194,7 @@ impl Transactions {
             // At once, so that the end of the abort does not undo a seek after this call.
             false => self.inputs.rewind(),
         }
+        self.inputs.close();
         let can_commit = commits && self.failure.is_none();
         self.phase = if can_commit { Phase::Committing } else { Phase::Aborting };
         Ok(())
@@ -199,18 +228,17 @@ impl Transactions {
 
     /// A batch or a step has failed, so the transaction can only be aborted.
     pub fn on_failure(&mut self, cx: &mut Context, error: Error) {
-        let is_fatal = matches!(
-            error.code().map(|code| code.known()),
-            Some(
-                Code::ProducerFenced
-                    | Code::TransactionalIdAuthorizationFailed
-                    | Code::InvalidProducerIdMapping
-            )
-        );
+        let is_fatal = error.class() == ErrorClass::Fenced
+            || error
+                .code()
+                .is_some_and(|it| it.known() == Code::TransactionalIdAuthorizationFailed);
         match self.phase {
             _ if is_fatal => self.fail_producer(cx, error),
             Phase::Open => self.failure = self.failure.take().or(Some(error)),
-            Phase::Committing => (self.phase, self.failure) = (Phase::Aborting, Some(error)),
+            Phase::Committing => {
+                self.hopeless = (error.class() == ErrorClass::Hopeless).then(|| error.clone());
+                (self.phase, self.failure) = (Phase::Aborting, Some(error));
+            }
             Phase::Idle | Phase::Aborting | Phase::Failed => {}
         }
     }
@@ -219,6 +247,7 @@ impl Transactions {
         if self.phase != Phase::Failed {
             (self.phase, self.failure) = (Phase::Failed, Some(error.clone()));
             self.inputs.abandon();
+            cx.has_changed = true;
             cx.events.push(Event::ProducerFailed { error });
         }
     }
@@ -359,12 +388,16 @@ impl Transactions {
             (code, step) if self.coordinator_of(&step).should_retry(code) => {
                 self.retry_at = cx.retry_time();
             }
-            (Code::TransactionAbortable, Step::End { commits: true }) => {
+            (Code::TransactionAbortable | Code::InvalidTxnState, Step::End { commits: true }) => {
                 self.on_failure(cx, code.error());
             }
-            (Code::InvalidProducerEpoch, _) | (_, Step::Init | Step::End { .. }) => {
-                self.fail_producer(cx, code.error());
+            (Code::InvalidProducerEpoch | Code::InvalidTxnState, Step::Init | Step::End { .. }) => {
+                self.fail_producer(cx, Error::broker(Code::ProducerFenced));
             }
+            (_, Step::Init | Step::End { .. }) => match code.class() {
+                ErrorClass::Repeat => self.retry_at = cx.retry_time(),
+                ErrorClass::Hopeless | ErrorClass::Fenced => self.fail_producer(cx, code.error()),
+            },
             _ => self.on_failure(cx, code.error()),
         }
         Ok(())
@@ -431,7 +464,9 @@ impl Transactions {
         body: &mut Reader<'_>,
     ) -> Parsed {
         if role == Role::Transaction {
-            if let Some(error) = self.coordinator.on_found(cx, body)? {
+            if let Some(error) = self.coordinator.on_found(cx, body)?
+                && error.class() != ErrorClass::Repeat
+            {
                 self.fail_producer(cx, error);
             }
         } else if let Some(error) = self.group_coordinator.on_found(cx, body)?

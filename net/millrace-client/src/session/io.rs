@@ -60,7 +60,7 @@ impl Io<'_> {
             sender.run(cx);
         }
         if has_changed || receiver.has_work {
-            receiver.run(cx, sender.is_fencing());
+            receiver.run(cx, sender.fencing());
         } else if receiver.can_fetch {
             receiver.fetch(cx);
         }

@@ -201,6 +201,6 @@ impl Session {
 
     /// Grows whenever there is something new for the application to take.
     pub(crate) fn output_count(&self) -> usize {
-        self.cx.events.len() + self.sender.finished_count() + self.receiver.entry_count()
+        self.cx.events.len() + self.sender.finished_count() + self.receiver.output_count()
     }
 }

@@ -20,6 +20,8 @@ pub struct Coordinators {
     /// What the member last reported, while it is one.
     pub owned: Option<Vec<i32>>,
     pub member_epoch: i32,
+    /// Of all heartbeats.
+    pub member_ids: BTreeSet<String>,
     /// The instance id and the epoch of each heartbeat and commit that had an instance id.
     pub instances: Vec<(String, i32)>,
     pub committed: BTreeMap<i32, i64>,
@@ -118,7 +120,12 @@ impl Coordinators {
             ApiKey::EndTxn => call.serve(|request: EndTxnRequest| {
                 let bumps = call.version >= 5;
                 let is_retry = bumps && request.producer_epoch == epoch - 1 && !self.is_open;
-                let error = if is_retry { error } else { fenced(request.producer_epoch) };
+                let is_too_late = request.committed && self.outcomes.last() == Some(&false);
+                let error = if is_retry {
+                    error.or(is_too_late.then_some(ErrorCode::InvalidTxnState))
+                } else {
+                    fenced(request.producer_epoch)
+                };
                 if error.is_none() && !is_retry {
                     self.end(request.committed, logs);
                     self.producer_epoch += i16::from(bumps);
@@ -135,6 +142,12 @@ impl Coordinators {
             ApiKey::OffsetFetch => call.serve(|request| self.committed(request, error)),
             api => panic!("{api:?} is not served"),
         }
+    }
+
+    /// Aborts the open transaction, as its timeout does.
+    pub fn time_out(&mut self, logs: &mut [Log]) {
+        self.end(false, logs);
+        self.producer_epoch += 1;
     }
 
     fn end(&mut self, commit: bool, logs: &mut [Log]) {
@@ -154,6 +167,7 @@ impl Coordinators {
         use consumer_group_heartbeat_response::*;
         let response = ConsumerGroupHeartbeatResponse::default();
         self.instances.extend(request.instance_id.map(|id| (id.to_string(), request.member_epoch)));
+        self.member_ids.insert(request.member_id.to_string());
         let is_unknown = request.member_epoch > 0 && self.owned.is_none();
         if let Some(error) = error.or(is_unknown.then_some(ErrorCode::UnknownMemberId)) {
             return response.with_error_code(error.code());

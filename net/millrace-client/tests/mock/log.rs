@@ -15,6 +15,8 @@ pub struct Log {
     pub batches: Vec<Vec<u8>>,
     /// The topic's `max.message.bytes`.
     pub batch_bytes_max: Option<usize>,
+    /// Whether a gap gets a retriable error, as from Millrace after it has rejected a batch.
+    pub awaits_retry: bool,
     /// The producer id and first offset of each aborted transaction.
     pub aborted: Vec<(i64, i64)>,
     /// The first offset of each producer's open transaction.
@@ -84,7 +86,10 @@ impl Log {
                 return Err(ErrorCode::InvalidProducerEpoch);
             }
             if new.base_sequence != if is_same_epoch { last.last_sequence() + 1 } else { 0 } {
-                return Err(ErrorCode::OutOfOrderSequenceNumber);
+                return Err(match self.awaits_retry {
+                    true => ErrorCode::NotLeaderOrFollower,
+                    false => ErrorCode::OutOfOrderSequenceNumber,
+                });
             }
         }
         let stored = self.push(batch.to_vec());

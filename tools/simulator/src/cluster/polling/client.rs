@@ -31,6 +31,8 @@ pub struct PollingClient {
     driver: SessionDriver,
     /// Partitions that injected corruption has stopped, and when to resume them.
     stopped: Vec<(Handle, Instant)>,
+    /// Of the latest abort. `transact` may return it once.
+    abort_cause: Option<Error>,
 }
 
 /// Random options. A batch fits into the smallest segment.
@@ -134,7 +136,7 @@ fn decode(record: &ConsumerRecord<'_>, value_bytes: u64) -> Decoded {
 impl PollingClient {
     pub fn new(cluster: &Rc<Cluster>, options: Options) -> PollingClient {
         let driver = SessionDriver::new(options).expect("the options are valid");
-        PollingClient { cluster: cluster.clone(), driver, stopped: Vec::new() }
+        PollingClient { cluster: cluster.clone(), driver, stopped: Vec::new(), abort_cause: None }
     }
 
     pub fn producer(&mut self) -> Producer<'_> {
@@ -194,7 +196,9 @@ impl PollingClient {
             values.extend(send_value(&self.cluster, producer, topic, output, 0));
             Ok::<(), Error>(())
         });
-        if let Err(error) = result {
+        if let Err(error) = result
+            && self.abort_cause.take_if(|cause| *cause == error).is_none()
+        {
             self.on_read_error(&error);
         }
         (taken.into_iter().filter_map(|it| self.check(it)).collect(), values)
@@ -254,6 +258,10 @@ impl PollingClient {
                 notice @ (Event::ConnectionFailed { .. }
                 | Event::PositionReset { .. }
                 | Event::GroupFailed { .. }) => self.fail(format!("{notice:?}")),
+                ref event @ Event::TransactionAborted { ref cause, .. } => {
+                    self.abort_cause.clone_from(cause);
+                    return Some(event.clone());
+                }
                 event => return Some(event),
             }
         }

@@ -261,12 +261,7 @@ impl Instance {
 
     /// Only a timeout or a newer producer may end a producer.
     fn on_failed(&mut self, error: &Error) -> Stopped {
-        let fences = [
-            ErrorCode::ProducerFenced,
-            ErrorCode::InvalidProducerEpoch,
-            ErrorCode::InvalidTxnState,
-        ];
-        if !code_of(error).is_some_and(|code| fences.contains(&code)) {
+        if code_of(error) != Some(ErrorCode::ProducerFenced) {
             self.client.fail(format!("a transactional producer failed: {error}"));
         }
         self.stop("a polling processor was fenced")
