@@ -130,7 +130,8 @@ enum millrace_event_kind
     MILLRACE_EVENT_ASSIGNED = 6,
     // The group wants `partitions` back. Commit their offsets before the next poll.
     MILLRACE_EVENT_REVOKED = 7,
-    // The membership has ended, and others may already read `partitions`. The client joins again.
+    // The membership has ended, and others may already read `partitions`. The client joins again,
+    // unless its producer is fenced.
     MILLRACE_EVENT_LOST = 8,
     // The commit `commit_id` has ended, and has failed if there is an `error`.
     MILLRACE_EVENT_OFFSETS_COMMITTED = 9,
@@ -409,6 +410,18 @@ millrace_status millrace_lag(millrace_client *client,
                              int32_t partition,
                              int64_t *lag);
 
+// Asks the partition's leader where the log ends. Unlike the lag, that end covers every record that
+// was acknowledged before this call, or written by a predecessor that this client is fencing.
+millrace_status millrace_request_end(millrace_client *client,
+                                     millrace_topic topic,
+                                     int32_t partition);
+
+// MILLRACE_OK if you have taken all records up to the latest requested end, or else MILLRACE_NONE.
+// Ask once millrace_next_record has returned MILLRACE_NONE.
+millrace_status millrace_has_reached_end(millrace_client *client,
+                                         millrace_topic topic,
+                                         int32_t partition);
+
 // Commits every record that has been taken. It ends with MILLRACE_EVENT_OFFSETS_COMMITTED, which
 // has the same `commit_id`. Commits that wait for the same earlier one share their id and event.
 millrace_status millrace_commit(millrace_client *client, uint64_t *commit_id);
@@ -434,7 +447,7 @@ millrace_status millrace_options_new(millrace_options **options);
 // Connections: bootstrap (required), client_id, shared_memory, auto_create_topics,
 //   suspect_after_ms, request_timeout_ms, retry_backoff_ms, response_bytes_max, poll_bytes_max
 // Producer: delivery_timeout_ms, send_buffer_bytes, batch_bytes_max, record_bytes_max,
-//   compression, partitioner, stop_on_failure, transactional_id, transaction_timeout_ms
+//   compression, partitioner, stop_on_failure, transactional_id, transaction_timeout_ms, standby
 // Consumer: group_id, group_instance_id, rebalance_timeout_ms, session_timeout_ms, isolation,
 //   offset_reset, fetch_wait_ms, fetch_bytes_max, receive_buffer_bytes, decompressed_bytes_max
 // Security: tls, Kafka's ssl.* properties, sasl_mechanism, sasl_user, sasl_password, sasl_token,
@@ -503,6 +516,17 @@ millrace_status millrace_send_with(millrace_client *client,
                                    size_t header_count,
                                    int64_t timestamp_ms);
 
+// Like millrace_send, but returns `value_len` zeros in the outgoing batch. Write the value there
+// before your next call on the client. The space is not aligned.
+millrace_status millrace_send_in_place(millrace_client *client,
+                                       millrace_topic topic,
+                                       int32_t partition,
+                                       const void *key,
+                                       size_t key_len,
+                                       void **value,
+                                       size_t value_len,
+                                       uint64_t token);
+
 // Takes the outcome of a record, or returns MILLRACE_NONE. It is valid until the next one is taken.
 millrace_status millrace_next_delivery(millrace_client *client,
                                        const millrace_delivery **delivery);
@@ -544,6 +568,9 @@ millrace_status millrace_commit_transaction(millrace_client *client);
 // Aborts the transaction. That rewinds this client's consumer, if it has a group, and every
 // consumer whose offsets the transaction has.
 millrace_status millrace_abort_transaction(millrace_client *client);
+
+// Ends the option standby: the next poll fences the other producers with this transactional id.
+millrace_status millrace_take_over(millrace_client *client);
 
 #ifdef __cplusplus
 }  // extern "C"

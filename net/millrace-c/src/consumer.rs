@@ -271,6 +271,33 @@ pub extern "C" fn millrace_lag(
     inspect(client, (topic, partition), (lag, "lag"), |consumer, it| consumer.lag(it))
 }
 
+/// Asks the partition's leader where the log ends. Unlike the lag, that end covers every record that
+/// was acknowledged before this call, or written by a predecessor that this client is fencing.
+#[unsafe(no_mangle)]
+pub extern "C" fn millrace_request_end(
+    client: Handle,
+    topic: millrace_topic,
+    partition: i32,
+) -> millrace_status {
+    change(client, (topic, partition), |consumer, it| consumer.request_end(it))
+}
+
+/// MILLRACE_OK if you have taken all records up to the latest requested end, or else MILLRACE_NONE.
+/// Ask once millrace_next_record has returned MILLRACE_NONE.
+#[unsafe(no_mangle)]
+pub extern "C" fn millrace_has_reached_end(
+    client: Handle,
+    topic: millrace_topic,
+    partition: i32,
+) -> millrace_status {
+    call(|| {
+        let State { client, topics, .. } = &mut *lock(client)?;
+        let has_reached =
+            client.consumer().has_reached_end(topics.get(topic)?.partition(partition))?;
+        Ok(if has_reached { MILLRACE_OK } else { MILLRACE_NONE })
+    })
+}
+
 /// Commits every record that has been taken. It ends with MILLRACE_EVENT_OFFSETS_COMMITTED, which
 /// has the same `commit_id`. Commits that wait for the same earlier one share their id and event.
 #[unsafe(no_mangle)]

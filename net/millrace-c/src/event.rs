@@ -30,7 +30,8 @@ pub enum millrace_event_kind {
     MILLRACE_EVENT_ASSIGNED = 6,
     /// The group wants `partitions` back. Commit their offsets before the next poll.
     MILLRACE_EVENT_REVOKED = 7,
-    /// The membership has ended, and others may already read `partitions`. The client joins again.
+    /// The membership has ended, and others may already read `partitions`. The client joins again,
+    /// unless its producer is fenced.
     MILLRACE_EVENT_LOST = 8,
     /// The commit `commit_id` has ended, and has failed if there is an `error`.
     MILLRACE_EVENT_OFFSETS_COMMITTED = 9,

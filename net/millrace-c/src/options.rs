@@ -104,6 +104,7 @@ impl millrace_options {
             "partitioner" => options.partitioner = value.one_of(&PARTITIONERS)?,
             "stop_on_failure" => options.stop_on_failure = value.flag()?,
             "transactional_id" => options.transactional_id = Some(text.into()),
+            "standby" => options.standby = value.flag()?,
             "transaction_timeout_ms" => options.transaction_timeout = value.ms()?,
             "group_id" => options.group_id = Some(text.into()),
             "group_instance_id" => options.group_instance_id = Some(text.into()),
@@ -200,7 +201,7 @@ pub extern "C" fn millrace_options_new(
 /// Connections: bootstrap (required), client_id, shared_memory, auto_create_topics,
 ///   suspect_after_ms, request_timeout_ms, retry_backoff_ms, response_bytes_max, poll_bytes_max
 /// Producer: delivery_timeout_ms, send_buffer_bytes, batch_bytes_max, record_bytes_max,
-///   compression, partitioner, stop_on_failure, transactional_id, transaction_timeout_ms
+///   compression, partitioner, stop_on_failure, transactional_id, transaction_timeout_ms, standby
 /// Consumer: group_id, group_instance_id, rebalance_timeout_ms, session_timeout_ms, isolation,
 ///   offset_reset, fetch_wait_ms, fetch_bytes_max, receive_buffer_bytes, decompressed_bytes_max
 /// Security: tls, Kafka's ssl.* properties, sasl_mechanism, sasl_user, sasl_password, sasl_token,

@@ -2,13 +2,13 @@
 
 use std::ffi::c_void;
 use std::mem::MaybeUninit;
-use std::ptr::null;
+use std::ptr::{null, null_mut};
 
-use millrace_client::{Outcome, ProducerRecord};
+use millrace_client::{Outcome, ProducerRecord, Topic};
 
-use crate::boundary::array;
+use crate::boundary::{array, call, cleared};
 use crate::error::ErrorSlot;
-use crate::state::{act, query};
+use crate::state::{State, act, lock, query};
 use crate::{Handle, millrace_error, millrace_partition, millrace_status, millrace_topic};
 use millrace_outcome::*;
 
@@ -120,10 +120,7 @@ pub unsafe extern "C" fn millrace_send_with(
     let bytes = |data: *const c_void, len, name| unsafe { array(data.cast::<u8>(), len, name) };
     act(client, |state| {
         state.transact.watch(|| {
-            let mut record = ProducerRecord::to(state.topics.get(topic)?).token(token);
-            if partition != MILLRACE_ANY_PARTITION {
-                record = record.partition(partition);
-            }
+            let mut record = addressed(state.topics.get(topic)?, partition, token);
             if timestamp_ms != MILLRACE_NOW {
                 record = record.timestamp_ms(timestamp_ms);
             }
@@ -139,6 +136,41 @@ pub unsafe extern "C" fn millrace_send_with(
             Ok(())
         })
     })
+}
+
+/// Like millrace_send, but returns `value_len` zeros in the outgoing batch. Write the value there
+/// before your next call on the client. The space is not aligned.
+#[unsafe(no_mangle)]
+pub unsafe extern "C" fn millrace_send_in_place(
+    client: Handle,
+    topic: millrace_topic,
+    partition: i32,
+    key: *const c_void,
+    key_len: usize,
+    value: Option<&mut MaybeUninit<*mut c_void>>,
+    value_len: usize,
+    token: u64,
+) -> millrace_status {
+    call(|| {
+        let value = cleared(value, "value", null_mut());
+        let State { client, topics, transact, .. } = &mut *lock(client)?;
+        transact.watch(|| {
+            let (value, mut record) = (value?, addressed(topics.get(topic)?, partition, token));
+            // SAFETY: the caller's bytes are valid during this call.
+            if let Some(key) = unsafe { array(key.cast::<u8>(), key_len, "key") }? {
+                record = record.key(key);
+            }
+            *value = client.producer().reserve(record, value_len)?.as_mut_ptr().cast();
+            Ok(())
+        })?;
+        Ok(millrace_status::MILLRACE_OK)
+    })
+}
+
+#[inline]
+fn addressed<'a>(topic: Topic, partition: i32, token: u64) -> ProducerRecord<'a> {
+    let record = ProducerRecord::to(topic).token(token);
+    if partition == MILLRACE_ANY_PARTITION { record } else { record.partition(partition) }
 }
 
 /// Takes the outcome of a record, or returns MILLRACE_NONE. It is valid until the next one is taken.

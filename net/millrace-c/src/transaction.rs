@@ -163,3 +163,9 @@ pub extern "C" fn millrace_abort_transaction(client: Handle) -> millrace_status 
         Ok(state.client.producer().abort_transaction()?)
     })
 }
+
+/// Ends the option standby: the next poll fences the other producers with this transactional id.
+#[unsafe(no_mangle)]
+pub extern "C" fn millrace_take_over(client: Handle) -> millrace_status {
+    act(client, |state| Ok(state.client.producer().take_over()?))
+}

@@ -137,3 +137,28 @@ fn a_member_continues_at_the_offsets_that_its_predecessor_has_committed() {
         ok(millrace_flush(client, TIMEOUT_MS));
     }
 }
+
+#[test]
+fn values_that_are_written_in_place_are_read_before_a_fresh_end() {
+    let cluster = cluster();
+    let caller = Caller::of(&cluster, &[("compression", "lz4")]);
+    let (client, topic) = (caller.handle(), caller.open(c"t"));
+    let send = |out: Out<_>, len| unsafe {
+        millrace_send_in_place(client, topic, 0, null(), 0, out, len, 0)
+    };
+    fails(send(None, 1), MILLRACE_ERROR_INVALID, "invalid value");
+    fails(status(|out| send(out, usize::MAX)), MILLRACE_ERROR_RECORD_TOO_LARGE, "exceeds");
+    let lengths = [0, 3, 5000, 300_000, 1];
+    for len in lengths {
+        unsafe { get(|out| send(out, len)).unwrap().cast::<u8>().write_bytes(7, len) };
+    }
+    ok(millrace_flush(client, TIMEOUT_MS));
+    ok(millrace_assign(client, topic, 0, MILLRACE_EARLIEST));
+    ok(millrace_request_end(client, topic, 0));
+    for len in lengths {
+        assert_eq!(millrace_has_reached_end(client, topic, 0), MILLRACE_NONE);
+        assert!(value(caller.take(millrace_next_record)) == vec![7; len]);
+    }
+    let mut polls = (0..TIMEOUT_MS / 100).map(|_| ok(millrace_wait(client, 100)));
+    assert!(polls.any(|()| millrace_has_reached_end(client, topic, 0) == MILLRACE_OK));
+}

@@ -69,6 +69,9 @@ pub struct Options {
     pub stop_on_failure: bool,
     /// Makes the producer transactional, and fences earlier producers with this id. Default: none.
     pub transactional_id: Option<String>,
+    /// A transactional client connects, but fences nobody and stays out of its group until
+    /// [`Producer::take_over`](crate::Producer::take_over). Default: no.
+    pub standby: bool,
     /// The broker aborts a transaction that is open for longer. Default: 60 s.
     pub transaction_timeout: Duration,
 
@@ -124,8 +127,8 @@ pub enum Isolation {
     ReadUncommitted,
     /// Only those of committed transactions.
     ReadCommitted,
-    /// `ReadCommitted` for a client that can process records exactly once, because it has a group
-    /// id and a transactional id. Otherwise `ReadUncommitted`, as in Kafka.
+    /// `ReadCommitted` for a standby, and for a client with a group id and a transactional id.
+    /// Otherwise `ReadUncommitted`, as in Kafka.
     #[default]
     Automatic,
 }
@@ -167,6 +170,7 @@ impl Options {
             partitioner: Partitioner::Murmur2,
             stop_on_failure: false,
             transactional_id: None,
+            standby: false,
             transaction_timeout: Duration::from_secs(60),
             group_id: None,
             group_instance_id: None,
@@ -185,7 +189,9 @@ impl Options {
         match self.isolation {
             Isolation::ReadUncommitted => false,
             Isolation::ReadCommitted => true,
-            Isolation::Automatic => self.transactional_id.is_some() && self.group_id.is_some(),
+            Isolation::Automatic => {
+                self.standby || (self.transactional_id.is_some() && self.group_id.is_some())
+            }
         }
     }
 
@@ -231,6 +237,9 @@ impl Options {
             if id.is_some_and(|id| !(1..=protocol::wire::STRING_BYTES_MAX).contains(&id.len())) {
                 return Err(Error::invalid(name, "must have 1 to 32,767 bytes"));
             }
+        }
+        if self.standby && self.transactional_id.is_none() {
+            return Err(Error::invalid("standby", "it needs the option transactional_id"));
         }
         self.sasl.iter().try_for_each(Sasl::validate)?;
         self.bootstrap.split(',').map(|address| address.trim().parse()).collect()

@@ -17,5 +17,6 @@ mod properties;
 mod readiness;
 mod splitting;
 mod stalls;
+mod standby;
 mod topic_changes;
 mod transactions;

@@ -6,6 +6,10 @@
 
 pub use crate::generated::ApiKey;
 
+/// A one-byte tagged field of a ListOffsets request, which Kafka ignores. With it, a leader first
+/// confirms with a majority that it has no successor.
+pub const CONFIRM_LEADER_TAG: u16 = 10_000;
+
 /// The supported versions of one API.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct ApiVersionRange {

@@ -133,6 +133,12 @@ impl BatchBuilder {
         self.producer = producer;
     }
 
+    /// The value of the last record, which has this length and no headers.
+    pub fn last_value_mut(&mut self, len: usize) -> &mut [u8] {
+        let end = self.out.len() - 1;
+        &mut self.out[end - len..end]
+    }
+
     pub fn len(&self) -> usize {
         self.count as usize
     }

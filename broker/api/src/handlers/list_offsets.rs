@@ -9,12 +9,13 @@ use metadata::LeaderEpoch;
 use std::collections::BTreeMap;
 
 use protocol::ErrorCode;
+use protocol::api::CONFIRM_LEADER_TAG;
 use protocol::messages::list_offsets_request::ListOffsetsPartition;
 use protocol::messages::list_offsets_response::{
     ListOffsetsPartitionResponse, ListOffsetsTopicResponse,
 };
 use protocol::messages::{ListOffsetsRequest, ListOffsetsResponse, TopicName};
-use replica::{FoundOffset, timestamp};
+use replica::{FoundOffset, LookupError, timestamp};
 use runtime::task::yield_if_slice_used;
 
 use crate::error_codes::KafkaCode;
@@ -63,11 +64,15 @@ pub async fn handle(ctx: RequestContext, request: ListOffsetsRequest) -> ListOff
         topics.push(topic.with_partitions(partitions));
     }
     let read_committed = isolation == 1;
+    let confirms = request.unknown_tagged_fields.contains_key(&CONFIRM_LEADER_TAG.into());
     let found = ctx.scatter(queries, move |replicas, parts| async move {
         let mut found = Vec::with_capacity(parts.len());
         for (id, (place, (timestamp, epoch))) in parts {
             yield_if_slice_used().await;
-            let offset = replicas.lookups.list_offset(id, timestamp, epoch, read_committed).await;
+            let offset = match confirms && !replicas.lookups.still_leads(id).await {
+                true => Err(LookupError::NotLeader),
+                false => replicas.lookups.list_offset(id, timestamp, epoch, read_committed).await,
+            };
             found.push((place, offset));
         }
         found

@@ -3,6 +3,10 @@
 use std::time::Instant;
 
 use millrace_client::{Client, Error, Event, Options, Sasl, Start, Tls};
+use protocol::ErrorCode;
+use protocol::api::CONFIRM_LEADER_TAG;
+use protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
+use protocol::messages::{ListOffsetsRequest, TopicName};
 use serde_json::json;
 
 use super::steps::{TIMEOUT, assign_all, create, read, until, write};
@@ -53,6 +57,23 @@ fn transactions_are_atomic_and_fenced() {
         transactions::offsets_are_committed_with_their_transaction,
         transactions::a_successor_fences_a_producer,
     ]);
+}
+
+#[test]
+fn a_leader_without_its_majority_reports_no_fresh_end() {
+    let cluster = Cluster::start();
+    cluster.create("t", 1);
+    let leader = cluster.leader("t", 0);
+    let mut connection = cluster.connect(leader);
+    (0..NODES).filter(|it| *it != leader).for_each(|it| cluster.pause(it));
+    let partitions = vec![ListOffsetsPartition::default().with_timestamp(-1)];
+    let topic =
+        ListOffsetsTopic::default().with_name(TopicName("t".into())).with_partitions(partitions);
+    let request = ListOffsetsRequest::default()
+        .with_topics(vec![topic])
+        .with_unknown_tagged_field(CONFIRM_LEADER_TAG.into(), vec![1].into());
+    let code = connection.call(&request).unwrap().topics[0].partitions[0].error_code;
+    assert_eq!(code, ErrorCode::NotLeaderOrFollower.code());
 }
 
 #[test]

@@ -84,6 +84,14 @@ pub(super) struct Pending {
     pub broker: i32,
 }
 
+/// The end of the log that the application has asked for.
+#[derive(Debug, Clone, Copy)]
+pub(super) enum FreshEnd {
+    Wanted,
+    Asked(Pending),
+    At(i64),
+}
+
 #[derive(Debug)]
 pub(super) struct Cursor {
     pub generation: u64,
@@ -102,6 +110,7 @@ pub(super) struct Cursor {
     pub fetching: Fetching,
     /// Of the latest successful fetch.
     pub ends: Option<Ends>,
+    pub fresh_end: Option<FreshEnd>,
     pub is_paused: bool,
     /// The group wants the partition back.
     pub is_revoked: bool,
@@ -125,6 +134,10 @@ impl Cursor {
         if self.uncommitted.is_none_or(|it| it.input_from.is_none()) {
             (self.uncommitted, self.before_seek) = (None, None);
         }
+    }
+
+    pub fn awaits_end(&self, serial: Serial) -> bool {
+        matches!(self.fresh_end, Some(FreshEnd::Asked(by)) if by.serial == serial)
     }
 
     fn is_pending(&self, serial: Serial) -> bool {
@@ -165,6 +178,8 @@ impl Cursors {
             Some(position) => uncommitted.map(|_| position),
             None => it.before_seek,
         });
+        let asked_again =
+            self.all.get(&partition).and_then(|it| it.fresh_end).map(|_| FreshEnd::Wanted);
         let rewound = uncommitted.take_if(|_| start == Start::Committed);
         let cursor = Cursor {
             generation: self.generation,
@@ -177,6 +192,7 @@ impl Cursors {
             rewind: None,
             fetching: position.map_or(Fetching::Locating(start), Fetching::From),
             ends: former.and_then(|it| it.ends),
+            fresh_end: former.and_then(|it| it.fresh_end).or(asked_again),
             is_paused: false,
             is_revoked: revoked.is_some(),
             pending: None,
@@ -279,8 +295,12 @@ impl Cursors {
 
     /// Forgets a request that will get no response, or whose response left partitions out.
     pub fn forget(&mut self, serial: Serial, retry_at: Duration) {
-        for cursor in self.all.values_mut().filter(|cursor| cursor.is_pending(serial)) {
-            (cursor.pending, cursor.retry_at) = (None, retry_at);
+        for cursor in self.all.values_mut() {
+            if cursor.is_pending(serial) {
+                (cursor.pending, cursor.retry_at) = (None, retry_at);
+            } else if cursor.awaits_end(serial) {
+                (cursor.fresh_end, cursor.retry_at) = (Some(FreshEnd::Wanted), retry_at);
+            }
         }
     }
 }

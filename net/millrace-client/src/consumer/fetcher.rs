@@ -12,7 +12,7 @@ use record::AbortFilter;
 
 use super::arrivals::Arrivals;
 use super::buffer::Buffer;
-use super::cursor::{Cursors, Fetching, Pending, Position};
+use super::cursor::{Cursors, Fetching, FreshEnd, Pending, Position};
 use super::locator::reset;
 use super::message::{Fetched, Wanted, read_fetched, write_fetch};
 use crate::context::Context;
@@ -156,6 +156,7 @@ fn on_truncated(
 ) {
     let Ok(cursor) = cursors.discard(partition) else { return };
     cursor.retry_at = cx.retry_time();
+    cursor.fresh_end = cursor.fresh_end.map(|_| FreshEnd::Wanted);
     let Some(position) = &mut cursor.position else { return };
     let cause = Error::Truncated { end_offset };
     if position.offset > end_offset {

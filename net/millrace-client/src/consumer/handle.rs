@@ -1,7 +1,7 @@
 //! The application's handle on the consumer.
 
 use super::commits::Positions;
-use super::cursor::Position;
+use super::cursor::{FreshEnd, Position};
 use super::receiver::{Group, Receiver};
 use crate::context::Context;
 use crate::metadata::Metadata;
@@ -122,6 +122,33 @@ impl Consumer<'_> {
             true => ends.last_stable_offset,
         };
         Some(end.saturating_sub(self.position(partition)?).max(0))
+    }
+
+    /// Asks the partition's leader where the log ends, for [`has_reached_end`](Self::has_reached_end).
+    ///
+    /// Unlike the [lag](Self::lag), that end covers every record that was acknowledged before this
+    /// call. If this client is fencing a predecessor, the request waits for that. It also waits while
+    /// the partition is paused.
+    ///
+    /// # Errors
+    /// [`Error::WrongState`] if the partition is not assigned.
+    pub fn request_end(&mut self, partition: TopicPartition) -> Result<(), Error> {
+        self.receiver.has_work = true;
+        self.receiver.cursors.get(partition).map(|it| it.fresh_end = Some(FreshEnd::Wanted))
+    }
+
+    /// Whether you have taken all records up to the latest [requested end](Self::request_end). Ask
+    /// once [`next_record`](Self::next_record) has returned `None`. A reader of committed records
+    /// waits for the transactions that were open there.
+    ///
+    /// # Errors
+    /// [`Error::WrongState`] if no end was requested since the partition was assigned.
+    pub fn has_reached_end(&self, partition: TopicPartition) -> Result<bool, Error> {
+        match self.receiver.cursors.all.get(&partition).and_then(|it| it.fresh_end) {
+            Some(FreshEnd::At(end)) => Ok(self.position(partition) >= Some(end)),
+            Some(FreshEnd::Wanted | FreshEnd::Asked(_)) => Ok(false),
+            None => Err(Error::WrongState { problem: "request the partition's end first" }),
+        }
     }
 
     /// Discards the partition's fetched records and continues at `start`, even if it was paused.

@@ -1,16 +1,20 @@
-//! Turns a [`Start`] into an offset, with ListOffsets 6 to 9 or OffsetFetch 8.
+//! Turns a [`Start`] into an offset, with ListOffsets 6 to 9 or OffsetFetch 8, and finds fresh ends.
 
 use bytes::BufMut;
 use protocol::ErrorCode as Code;
+use protocol::wire::WriteWire;
 
 use super::buffer::{Buffer, Item};
 use super::commits::Commits;
-use super::cursor::{Cursor, Cursors, Fetching, Pending, Position};
+use super::cursor::{Cursor, Cursors, Fetching, FreshEnd, Pending, Position};
 use crate::context::Context;
 use crate::metadata::{Coordinator, Leader};
 use crate::network::{Call, Lane, Response};
 use crate::wire::{Api, Parsed, ReadFields, WriteFields};
 use crate::{Error, Event, OffsetReset, Start, TopicPartition};
+
+/// With its timestamp.
+type Lookup = (Leader, TopicPartition, i64);
 
 const LATEST: i64 = -1;
 const EARLIEST: i64 = -2;
@@ -67,7 +71,7 @@ fn is_due(cx: &mut Context, cursor: &Cursor) -> bool {
 }
 
 pub(super) fn list_offsets(cx: &mut Context, cursors: &mut Cursors) {
-    let mut wanted: Vec<(Leader, TopicPartition, i64)> = Vec::new();
+    let mut wanted: Vec<Lookup> = Vec::new();
     for (&partition, cursor) in &cursors.all {
         let timestamp = match cursor.fetching {
             Fetching::Locating(Start::Earliest) => EARLIEST,
@@ -82,9 +86,33 @@ pub(super) fn list_offsets(cx: &mut Context, cursors: &mut Cursors) {
             wanted.push((leader, partition, timestamp));
         }
     }
+    send_lookups(cx, cursors, wanted, false);
+}
+
+pub(super) fn list_ends(cx: &mut Context, cursors: &mut Cursors) {
+    let mut wanted = Vec::new();
+    for (&partition, cursor) in &cursors.all {
+        let asked = match cursor.fresh_end {
+            Some(FreshEnd::Wanted) => None,
+            Some(FreshEnd::Asked(pending)) => Some(pending.broker),
+            Some(FreshEnd::At(_)) | None => continue,
+        };
+        if cursor.fetching != Fetching::Stopped
+            && is_due(cx, cursor)
+            && let Some(leader) = cx.leader(partition).filter(|it| Some(it.broker) != asked)
+        {
+            wanted.push((leader, partition, LATEST));
+        }
+    }
+    send_lookups(cx, cursors, wanted, true);
+}
+
+fn send_lookups(cx: &mut Context, cursors: &mut Cursors, mut wanted: Vec<Lookup>, is_end: bool) {
+    // Committed records can follow an open transaction, so a fresh end is the high watermark.
+    let reads_committed = !is_end && cx.options.reads_committed();
     wanted.sort_by_key(|(leader, ..)| leader.broker);
     for wanted in wanted.chunk_by(|a, b| a.0.broker == b.0.broker) {
-        let (broker, reads_committed) = (wanted[0].0.broker, cx.options.reads_committed());
+        let broker = wanted[0].0.broker;
         let Some(connection) = cx.leader_connection(broker, Lane::Metadata) else { continue };
         let serial = cx.send(connection, Call::ListOffsets, Api::LIST_OFFSETS, |out, metadata| {
             out.put_i32(-1); // replica_id
@@ -100,9 +128,20 @@ pub(super) fn list_offsets(cx: &mut Context, cursors: &mut Cursors) {
                     out.end();
                 },
             );
-            out.end();
+            out.put_u8(is_end.into()); // the number of tagged fields
+            if is_end {
+                out.put_uvarint(protocol::api::CONFIRM_LEADER_TAG.into());
+                out.put_slice(&[1, 1]); // its size and value
+            }
         });
-        cursors.set_pending(wanted.iter().map(|it| it.1), Pending { serial, broker });
+        let pending = Pending { serial, broker };
+        for (_, partition, _) in wanted {
+            match cursors.get(*partition) {
+                Ok(cursor) if is_end => cursor.fresh_end = Some(FreshEnd::Asked(pending)),
+                Ok(cursor) => cursor.pending = Some(pending),
+                Err(_) => {}
+            }
+        }
     }
 }
 
@@ -123,9 +162,16 @@ pub(super) fn on_list_offsets(
         })
     })?;
     for (partition, code, offset) in results {
-        let Some(cursor) = cursors.take_pending(partition, response.serial) else { continue };
-        let is_by_time = matches!(cursor.fetching, Fetching::Locating(Start::TimestampMs(_)));
+        let is_end = cursors.get(partition).is_ok_and(|it| it.awaits_end(response.serial));
+        let cursor = match is_end {
+            true => cursors.get(partition).ok(),
+            false => cursors.take_pending(partition, response.serial),
+        };
+        let Some(cursor) = cursor else { continue };
+        let is_by_time =
+            !is_end && matches!(cursor.fetching, Fetching::Locating(Start::TimestampMs(_)));
         match code.known() {
+            Code::None if offset >= 0 && is_end => cursor.fresh_end = Some(FreshEnd::At(offset)),
             Code::None if offset >= 0 => {
                 found(partition, cursor, buffer, Position { offset, epoch: -1 });
             }
@@ -140,7 +186,7 @@ pub(super) fn on_list_offsets(
     Ok(())
 }
 
-fn wants_committed(cursor: &Cursor) -> bool {
+pub(super) fn wants_committed(cursor: &Cursor) -> bool {
     cursor.fetching == Fetching::Locating(Start::Committed)
 }
 

@@ -46,6 +46,8 @@ pub(crate) struct Receiver {
     /// The records that a resume brings back end the next wait, as if they had arrived in it.
     has_resumed: bool,
     resume_count: usize,
+    /// A standby is ready without its group.
+    is_standby: bool,
 }
 
 impl Receiver {
@@ -66,6 +68,7 @@ impl Receiver {
             awaits_room: false,
             has_resumed: false,
             resume_count: 0,
+            is_standby: options.standby,
         }
     }
 
@@ -118,14 +121,17 @@ impl Receiver {
 
     /// Whether it has joined its group, knows its positions, and has connections to their leaders.
     pub fn check_ready(&self, cx: &Context) -> Readiness {
-        if let Some(Group { member, .. }) = self.group.as_ref().filter(|it| it.member.is_joining())
+        if let Some(Group { member, .. }) =
+            self.group.as_ref().filter(|it| it.member.is_joining() && !self.is_standby)
         {
             let rejection = member.rejection.clone();
             return Err(rejection.map_or_else(|| awaiting_coordinator(cx, Lane::Group), Into::into));
         }
         for (partition, cursor) in self.cursors.all.iter().filter(|(_, it)| !it.is_revoked) {
             check_leader(cx, *partition, Lane::Fetch)?;
-            if !cursor.is_paused && matches!(cursor.fetching, Fetching::Locating(_)) {
+            let is_deferred = self.is_standby && locator::wants_committed(cursor);
+            if !cursor.is_paused && !is_deferred && matches!(cursor.fetching, Fetching::Locating(_))
+            {
                 return Err(Obstacle::PENDING);
             }
         }
@@ -150,6 +156,7 @@ impl Receiver {
         self.follow_aborts();
         self.has_work = false;
         self.resume_count += usize::from(std::mem::take(&mut self.has_resumed));
+        self.is_standby = fencing == Fencing::Standby;
         self.follow_topics(cx);
         if let Some(group) = &mut self.group {
             if fencing == Fencing::Fenced
@@ -176,9 +183,14 @@ impl Receiver {
             if fencing.has_ended() {
                 member.run(cx, coordinator, &mut self.cursors, has_commits);
                 locator::fetch_committed(cx, &mut self.cursors, coordinator, commits);
+            } else if self.is_standby {
+                coordinator.connection(cx);
             }
         }
         locator::list_offsets(cx, &mut self.cursors);
+        if fencing != Fencing::Pending {
+            locator::list_ends(cx, &mut self.cursors);
+        }
         self.fetch(cx);
     }
 

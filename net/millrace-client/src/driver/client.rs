@@ -65,7 +65,8 @@ impl Client {
     pub fn poll(&mut self) -> Result<(), Error> {
         let now = self.started.elapsed();
         self.transmit(now);
-        let has_more = self.sockets.check(now).map_err(|error| Error::io(&error))?;
+        let has_more =
+            self.sockets.check(&self.session.io(now), now).map_err(|error| Error::io(&error))?;
         self.serve(now, has_more);
         Ok(())
     }

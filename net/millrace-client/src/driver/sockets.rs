@@ -3,7 +3,7 @@
 //! Readiness is edge-triggered, so a socket counts as readable until it is drained, and as
 //! writable until it is full. Each poll reads from all readable sockets, which share its budget,
 //! and their backlogs of output share another. An idle poll is one system call, and usually none
-//! if all connections use shared memory.
+//! if all connections that await a response use shared memory.
 
 use std::io::{self, ErrorKind};
 use std::time::Duration;
@@ -148,9 +148,13 @@ impl Sockets {
 
     /// Like [`Self::wait`] without a timeout, but usually skips the poller on shared memory.
     #[inline]
-    pub fn check(&mut self, now: Duration) -> io::Result<bool> {
-        let uses_memory = |it: Option<&Stream>| it.and_then(Stream::is_memory_ready).is_some();
-        if !self.is_asleep && self.slots.streams().all(uses_memory) {
+    pub fn check(&mut self, io: &Io<'_>, now: Duration) -> io::Result<bool> {
+        let uses_memory = |slot: &Slot| slot.stream().and_then(Stream::is_memory_ready).is_some();
+        let slots = || self.slots.all.iter().flatten();
+        if !self.is_asleep
+            && slots().any(uses_memory)
+            && slots().all(|slot| uses_memory(slot) || !io.awaits_response(slot.id))
+        {
             if now < self.poller_due_at {
                 self.resolver.yield_to_lookups();
                 self.events.clear();

@@ -3,6 +3,7 @@
 use std::hint::cold_path;
 
 use super::Sender;
+use super::fencing::Fencing;
 use super::transaction::Transactions;
 use super::value::{InPlace, Value};
 use crate::context::Context;
@@ -91,6 +92,24 @@ impl Producer<'_> {
         self.append(&record, InPlace { bytes: value_bytes, write })
     }
 
+    /// Like [`send_in_place`](Self::send_in_place), but returns the space for the value. The record
+    /// is accepted, and is sent with whatever that space holds at the next poll.
+    ///
+    /// # Errors
+    /// As [`send_in_place`](Self::send_in_place), and [`Error::Invalid`] for a record with headers.
+    pub fn reserve(
+        &mut self,
+        record: ProducerRecord<'_>,
+        value_bytes: usize,
+    ) -> Result<&mut [u8], Error> {
+        if !record.headers.is_empty() {
+            return Err(Error::invalid("headers", "reserve takes none; use send_in_place"));
+        }
+        let partition = self.send_in_place(record, value_bytes, |_| {})?;
+        let batch = self.sender.accumulator.queues.of(partition).open_batch();
+        Ok(batch.expect("it has just taken the record").builder.last_value_mut(value_bytes))
+    }
+
     /// Inlined down to the encoding, so that a caller pays only for the fields that it sets. Rare
     /// branches are marked as cold; otherwise the compiler takes the encoding after them for rare.
     #[inline(always)]
@@ -167,6 +186,15 @@ impl Producer<'_> {
         self.sender.transactions.as_mut().ok_or(NOT_TRANSACTIONAL)
     }
 
+    /// Ends the [standby](crate::Options::standby): the next poll fences the other producers with
+    /// this transactional id. Later calls do nothing.
+    ///
+    /// # Errors
+    /// [`Error::WrongState`] without a transactional id.
+    pub fn take_over(&mut self) -> Result<(), Error> {
+        self.transactions().map(Transactions::take_over)
+    }
+
     /// Processes up to `records_max` fetched records exactly once, and returns their number.
     ///
     /// It begins a transaction, passes each record to `process`, which sends the output, and
@@ -225,7 +253,7 @@ impl Producer<'_> {
 
     fn can_begin(&mut self) -> Result<bool, Error> {
         let transactions = self.sender.transactions.as_mut().ok_or(NOT_TRANSACTIONAL)?;
-        if transactions.is_ending() {
+        if transactions.is_ending() || transactions.fencing() == Fencing::Standby {
             return Ok(false);
         }
         transactions.check_idle()?;

@@ -2,6 +2,7 @@
 
 mod accumulator;
 mod batch;
+mod fencing;
 mod handle;
 mod inputs;
 mod message;
@@ -12,9 +13,9 @@ mod sender;
 mod transaction;
 mod value;
 
+pub(crate) use fencing::Fencing;
 pub use handle::Producer;
 pub(crate) use handle::WallTime;
 pub use partitioner::Partitioner;
 pub use record::{Delivery, Outcome, ProducerRecord};
 pub(crate) use sender::Sender;
-pub(crate) use transaction::Fencing;

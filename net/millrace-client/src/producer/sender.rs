@@ -13,10 +13,11 @@ use record::Compressor;
 
 use super::accumulator::Accumulator;
 use super::batch::Attempt;
+use super::fencing::Fencing;
 use super::inputs::Inputs;
 use super::message::{PartitionResult, read_producer_id, read_results, write_init_producer_id};
 use super::queue::{ProducerId, is_too_large};
-use super::transaction::{Fencing, Transactions};
+use super::transaction::Transactions;
 use crate::consumer::Counters;
 use crate::context::Context;
 use crate::metadata::Inquiry;
@@ -64,7 +65,7 @@ impl Sender {
             transactions: options
                 .transactional_id
                 .as_deref()
-                .map(|id| Transactions::new(id, Inputs::new(consumer))),
+                .map(|id| Transactions::new(id, options, Inputs::new(consumer))),
             id: None,
             id_inquiry: Inquiry::default(),
             id_error: None,
@@ -90,7 +91,7 @@ impl Sender {
             partitions.try_for_each(|partition| check_leader(cx, partition, Lane::Produce))?;
         }
         let (has_id, error) = match &self.transactions {
-            Some(transactions) => (transactions.has_epoch()?, None),
+            Some(transactions) => (transactions.is_ready()?, None),
             None => {
                 (self.id.is_some() || self.accumulator.topics.is_empty(), self.id_error.clone())
             }

@@ -17,6 +17,7 @@ use bytes::BufMut;
 use protocol::ErrorCode as Code;
 use protocol::wire::Reader;
 
+use super::Fencing;
 use super::inputs::Inputs;
 use super::message::{read_producer_id, write_init_producer_id, write_producer_id};
 use super::queue::ProducerId;
@@ -26,32 +27,19 @@ use crate::metadata::{Coordinator, Metadata, read_topic_ids, write_request};
 use crate::network::{Call, Response, Role};
 use crate::options::millis;
 use crate::wire::{Api, Parsed, ReadFields, WriteFields, decisive_code, is_unknown_topic};
-use crate::{Error, ErrorClass, Event, GroupOffsets, TopicPartition};
+use crate::{Error, ErrorClass, Event, GroupOffsets, Options, TopicPartition};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Phase {
+    Standby {
+        is_connected: bool,
+    },
     Idle,
     Open,
     Committing,
     Aborting,
     /// For good.
     Failed,
-}
-
-/// How a producer stands to the others with its transactional id.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Fencing {
-    /// An earlier one may still commit.
-    Pending,
-    Done,
-    /// A later one has taken over.
-    Fenced,
-}
-
-impl Fencing {
-    pub fn has_ended(self) -> bool {
-        matches!(self, Fencing::Done | Fencing::Fenced)
-    }
 }
 
 #[derive(Debug)]
@@ -97,20 +85,27 @@ pub(super) struct Transactions {
 }
 
 impl Transactions {
-    pub fn new(id: &str, inputs: Inputs) -> Transactions {
+    pub fn new(id: &str, options: &Options, inputs: Inputs) -> Transactions {
         Transactions {
             coordinator: Coordinator::new(Role::Transaction, id),
             producer: None,
             needs_epoch: true,
             has_lost_request: false,
             is_v2: false,
-            phase: Phase::Idle,
+            phase: if options.standby {
+                Phase::Standby { is_connected: false }
+            } else {
+                Phase::Idle
+            },
             failure: None,
             hopeless: None,
             is_started: false,
             added: BTreeSet::new(),
             inputs,
-            group_coordinator: Coordinator::new(Role::TransactionGroup, ""),
+            group_coordinator: Coordinator::new(
+                Role::TransactionGroup,
+                options.group_id.as_deref().unwrap_or(""),
+            ),
             is_group_added: false,
             are_offsets_stored: false,
             offsets_deadline: None,
@@ -135,15 +130,24 @@ impl Transactions {
         match (self.phase, self.failure.as_ref().map(Error::class)) {
             (Phase::Failed, Some(ErrorClass::Fenced)) => Fencing::Fenced,
             (Phase::Failed, _) => Fencing::Done,
+            (Phase::Standby { .. }, _) => Fencing::Standby,
             _ if self.producer.is_none() => Fencing::Pending,
             _ => Fencing::Done,
         }
     }
 
-    /// Whether it has the epoch for its next batch. Errors: that of a failed producer.
-    pub fn has_epoch(&self) -> Result<bool, Error> {
+    pub fn take_over(&mut self) {
+        if let Phase::Standby { .. } = self.phase {
+            self.phase = Phase::Idle;
+        }
+    }
+
+    /// Whether it has the epoch for its next batch, or as a standby the connections to get one.
+    /// Errors: that of a failed producer.
+    pub fn is_ready(&self) -> Result<bool, Error> {
         match (self.phase, &self.failure) {
             (Phase::Failed, Some(failure)) => Err(failure.clone()),
+            (Phase::Standby { is_connected }, _) => Ok(is_connected),
             _ => Ok(!self.needs_epoch),
         }
     }
@@ -157,6 +161,7 @@ impl Transactions {
             (current, _) if current == phase => return Ok(()),
             (Phase::Failed, Some(failure)) => return Err(failure.clone()),
             (Phase::Idle | Phase::Failed, _) => "no transaction is open; begin one",
+            (Phase::Standby { .. }, _) => "this producer is a standby; take over first",
             (Phase::Open, _) => "a transaction is open; commit or abort it",
             (Phase::Committing | Phase::Aborting, _) => "a transaction is ending; await its event",
         };
@@ -239,7 +244,7 @@ impl Transactions {
                 self.hopeless = (error.class() == ErrorClass::Hopeless).then(|| error.clone());
                 (self.phase, self.failure) = (Phase::Aborting, Some(error));
             }
-            Phase::Idle | Phase::Aborting | Phase::Failed => {}
+            Phase::Standby { .. } | Phase::Idle | Phase::Aborting | Phase::Failed => {}
         }
     }
 
@@ -256,6 +261,13 @@ impl Transactions {
     /// id while it is valid.
     pub fn run(&mut self, cx: &mut Context, active: &[TopicPartition]) -> Option<ProducerId> {
         if self.phase == Phase::Failed {
+            return None;
+        }
+        if let Phase::Standby { is_connected } = &mut self.phase {
+            *is_connected = self.coordinator.connection(cx).is_some();
+            if !self.group_coordinator.key().is_empty() {
+                self.group_coordinator.connection(cx);
+            }
             return None;
         }
         if self.doom().is_some() && self.inputs.front().is_some() {

@@ -119,6 +119,12 @@ impl Io<'_> {
         self.0.cx.network.get(connection).filter(|it| it.has_just_logged_in()).map(|it| it.lane)
     }
 
+    /// Whether the broker owes the connection a response.
+    #[inline]
+    pub(crate) fn awaits_response(&self, connection: ConnectionId) -> bool {
+        self.0.cx.network.get(connection).is_none_or(|it| it.silent_since().is_some())
+    }
+
     /// Removes written bytes from the start of the output.
     ///
     /// # Panics

@@ -10,9 +10,11 @@
 use super::requests::REQUESTS;
 
 /// Requests with a tagged field of Millrace's own ([`crate::balancing`], [`crate::clients`],
-/// [`crate::health`], [`crate::latency`], [`crate::log_dirs`], [`crate::recovery`]). They take
-/// precedence over Kafka's.
+/// [`crate::health`], [`crate::latency`], [`crate::log_dirs`], [`crate::recovery`],
+/// [`crate::api::CONFIRM_LEADER_TAG`]). They take precedence over Kafka's.
 const EXTENDED: &[(i16, i16, i16, &str)] = &[
+    (2, 6, 9, "41<80;c<40;448{}>{}>{10000:1}"),
+    (2, 10, 11, "41<80;c<40;448{}>{}>4{10000:1}"),
     (35, 2, 5, "?<80;c<4;4>{}>{10000:1}"),
     (43, 2, 2, "1?<80;c<4;4>{}>4{10000:1<4;4>}"),
     (45, 0, 0, "4<80;c<56;4?<4;4>{}>{}>{10000:<2;2>}"),
