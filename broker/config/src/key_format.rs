@@ -16,4 +16,5 @@ pub enum KeyFormat {
     V9,
     V11,
     V12,
+    V14,
 }

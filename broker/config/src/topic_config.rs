@@ -17,6 +17,14 @@ pub enum Durability {
     Memory,
 }
 
+/// Whether producers name the offsets of their batches.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ConditionalAppend {
+    Off,
+    Allowed,
+    Required,
+}
+
 /// Topics of different classes share neither a Raft group nor a connection between nodes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum TopicClass {
@@ -84,6 +92,7 @@ pub struct TopicConfig {
     /// The subjects of the schema ids that keys and values must have; `None` without validation.
     pub key_schema: Option<SubjectNameStrategy>,
     pub value_schema: Option<SubjectNameStrategy>,
+    pub conditional_append: ConditionalAppend,
     /// The topic is a copy that has not been promoted. This is topic state rather than a key.
     pub read_only: bool,
     pub tiering: crate::TopicTiering,
@@ -158,6 +167,11 @@ impl TopicConfig {
             tiering: crate::TopicTiering::read(|name| view.value(name)),
             key_schema: view.schema("key"),
             value_schema: view.schema("value"),
+            conditional_append: match view.text("millrace.conditional.append").as_str() {
+                "allowed" => ConditionalAppend::Allowed,
+                "required" => ConditionalAppend::Required,
+                _ => ConditionalAppend::Off,
+            },
             read_only: false,
             texts,
         }

@@ -4,7 +4,7 @@
 
 use crate::broker_keys::reasons::{DECOMPRESSED, ONE_LEVEL};
 use crate::key::{Key, boolean, double, int, list, long, string};
-use crate::key_format::KeyFormat::{V1, V2, V4, V5, V9, V11};
+use crate::key_format::KeyFormat::{V1, V2, V4, V5, V9, V11, V14};
 use crate::schema_validation::STRATEGIES;
 use crate::validator::Validator::{
     AtLeast, Between, BetweenDouble, EachOneOf, GzipLevel, OneOf, ThrottledReplicas,
@@ -100,6 +100,8 @@ const KEYS: &[Key] = &[
     // Described only where they are set, so that other topics look as they do in Kafka.
     string("millrace.class", V11).default("standard").valid(OneOf(&["standard", "latency"])).internal()
         .applied("latency replicates the topic apart from standard topics, so that their large batches do not delay its records."),
+    string("millrace.conditional.append", V14).default("off").valid(OneOf(&["off", "allowed", "required"])).internal()
+        .applied("Whether a producer may, or must, name the offset at which its batch is appended."),
     list("millrace.leader.racks", V9).default("").internal()
         .applied("The racks that lead the topic's partitions, in order of preference; empty for no preference."),
     boolean("confluent.key.schema.validation", V4).default("false").internal()

@@ -85,6 +85,7 @@ fn every_topic_and_group_key_is_kafkas() {
         .filter(|k| k.name != "millrace.durability" && !k.since_kafka_4_4)
         .filter(|k| !k.name.starts_with("confluent.") && k.name != config::BACKUP_KEY)
         .filter(|k| k.name != "millrace.leader.racks" && k.name != "millrace.class")
+        .filter(|k| k.name != "millrace.conditional.append")
         .map(|k| row("topic", k));
     assert_eq!(ours.collect::<BTreeSet<_>>(), kafka_rows("topic"));
     let ours: BTreeSet<_> =

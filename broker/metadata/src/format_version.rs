@@ -48,8 +48,10 @@ impl FormatVersion {
     pub const V12: FormatVersion = FormatVersion(12);
     /// Adds extents on nodes with several drives, and stubs for the runs that no voter can supply.
     pub const V13: FormatVersion = FormatVersion(13);
+    /// Adds `millrace.conditional.append`.
+    pub const V14: FormatVersion = FormatVersion(14);
     /// The highest version that this build reads and writes.
-    pub const LATEST: FormatVersion = FormatVersion::V13;
+    pub const LATEST: FormatVersion = FormatVersion::V14;
 }
 
 impl From<KeyFormat> for FormatVersion {
@@ -63,6 +65,7 @@ impl From<KeyFormat> for FormatVersion {
             KeyFormat::V9 => FormatVersion::V9,
             KeyFormat::V11 => FormatVersion::V11,
             KeyFormat::V12 => FormatVersion::V12,
+            KeyFormat::V14 => FormatVersion::V14,
         }
     }
 }

@@ -10,7 +10,7 @@ use std::borrow::Cow;
 use std::ops::{Bound, RangeInclusive};
 use std::sync::Arc;
 
-use config::{BrokerValues, TopicConfig, TopicOverrides};
+use config::{BrokerValues, ConditionalAppend, TopicConfig, TopicOverrides};
 use imbl::shared_ptr::DefaultSharedPtr;
 use imbl::{GenericHashMap, OrdMap, OrdSet};
 use runtime::collections::BuildHasher;
@@ -173,6 +173,12 @@ impl Topics {
     pub(crate) fn insert(&mut self, mut topic: Topic) {
         if let Cow::Owned(overrides) = topic.overrides_in_effect(&self.defaults) {
             topic.config = self.resolve(&overrides);
+        }
+        // The schema registries of all nodes agree on ids by conditional appends.
+        if *topic.name == *crate::protected_topics::SCHEMAS_TOPIC
+            && topic.config.conditional_append == ConditionalAppend::Off
+        {
+            Arc::make_mut(&mut topic.config).conditional_append = ConditionalAppend::Allowed;
         }
         if topic.config.read_only != topic.is_read_only() {
             Arc::make_mut(&mut topic.config).read_only = topic.is_read_only();

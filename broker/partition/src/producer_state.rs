@@ -100,6 +100,11 @@ impl ProducerStates {
         producer.map_or(Ok(SequenceCheck::Append), |producer| producer.check_sequence(batch))
     }
 
+    /// Whether the batch is neither a retry nor out of its producer's sequence.
+    pub fn is_next(&self, batch: &BatchHeader) -> bool {
+        matches!(self.check(batch), Ok(SequenceCheck::Append))
+    }
+
     /// Whether the partition has state for this producer that counts towards the bound.
     pub fn knows(&self, producer_id: i64) -> bool {
         self.by_id.contains_key(&producer_id)

@@ -16,13 +16,10 @@ use context::Images;
 use metadata::TopicId;
 use record::{BatchRejection, BatchView, Decompressor, Records};
 use registry_log::{Framed, SchemaId};
-use replica::{
-    AppendCheck, AppendError, BatchScan, BatchScanner, Partition, PendingCheck, ValidRecords,
-};
+use replica::{AppendCheck, AppendError, BatchScan, BatchScanner, PendingCheck, ValidRecords};
 use runtime::collections::HashMap;
 use runtime::time::Instant;
 
-use crate::conditional_append::check_condition;
 use crate::lookup::{SchemaLookup, SchemaQuery};
 
 /// An id is confirmed again after this time, so that a permanent deletion takes effect.
@@ -166,10 +163,6 @@ impl AppendCheck for SchemaValidator {
 
     fn scanner(&self) -> BatchScanner {
         scan_uses
-    }
-
-    fn check_condition(&self, partition: &Partition, base_offset: i64) -> Result<(), AppendError> {
-        check_condition(&self.images.current(), partition, base_offset)
     }
 }
 

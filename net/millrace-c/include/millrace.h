@@ -64,7 +64,7 @@ enum millrace_status
     MILLRACE_ERROR_BROKER = -10,
     // The transaction was aborted.
     MILLRACE_ERROR_ABORTED = -11,
-    // The partition has stopped, by the option stop_on_failure.
+    // The partition has stopped, by the option stop_on_failure or after millrace_expect_offset.
     MILLRACE_ERROR_EARLIER_RECORD_FAILED = -12,
     // The transaction's offsets do not cover what was read for it.
     MILLRACE_ERROR_STALE_OFFSETS = -13,
@@ -80,6 +80,8 @@ enum millrace_status
     MILLRACE_ERROR_INTERNAL = -18,
     // Only the message describes this error.
     MILLRACE_ERROR_OTHER = -19,
+    // The log did not end at the expected offset; see end_offset.
+    MILLRACE_ERROR_CONDITION_FAILED = -20,
 };
 #ifndef __cplusplus
 #if __STDC_VERSION__ >= 202311L
@@ -261,6 +263,8 @@ typedef struct {
     millrace_partition partition;
     // Whether to repeat the work.
     millrace_error_class error_class;
+    // The log's end for MILLRACE_ERROR_CONDITION_FAILED, and otherwise -1.
+    int64_t end_offset;
 } millrace_error;
 
 // Something that happened during a poll.
@@ -538,6 +542,14 @@ millrace_status millrace_warm_up(millrace_client *client, millrace_topic topic);
 millrace_status millrace_resume_sending(millrace_client *client,
                                         millrace_topic topic,
                                         int32_t partition);
+
+// Makes all later appends to the partition conditional: the next record is written at `offset` or
+// not at all, and each further one right after the one before. After a failure, later records fail
+// too, until you call this again. The topic needs the config millrace.conditional.append.
+millrace_status millrace_expect_offset(millrace_client *client,
+                                       millrace_topic topic,
+                                       int32_t partition,
+                                       int64_t offset);
 
 // Takes the next record to process exactly once, and begins a transaction with the first. Send its
 // output, repeat, and then call millrace_transact_commit. It returns MILLRACE_NONE while no record

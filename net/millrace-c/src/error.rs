@@ -45,7 +45,7 @@ pub enum millrace_status {
     MILLRACE_ERROR_BROKER = -10,
     /// The transaction was aborted.
     MILLRACE_ERROR_ABORTED = -11,
-    /// The partition has stopped, by the option stop_on_failure.
+    /// The partition has stopped, by the option stop_on_failure or after millrace_expect_offset.
     MILLRACE_ERROR_EARLIER_RECORD_FAILED = -12,
     /// The transaction's offsets do not cover what was read for it.
     MILLRACE_ERROR_STALE_OFFSETS = -13,
@@ -61,6 +61,8 @@ pub enum millrace_status {
     MILLRACE_ERROR_INTERNAL = -18,
     /// Only the message describes this error.
     MILLRACE_ERROR_OTHER = -19,
+    /// The log did not end at the expected offset; see end_offset.
+    MILLRACE_ERROR_CONDITION_FAILED = -20,
 }
 
 /// What a program can do about an error.
@@ -89,6 +91,8 @@ pub struct millrace_error {
     pub partition: millrace_partition,
     /// Whether to repeat the work.
     pub error_class: millrace_error_class,
+    /// The log's end for MILLRACE_ERROR_CONDITION_FAILED, and otherwise -1.
+    pub end_offset: i64,
 }
 
 /// Why an exported function fails.
@@ -165,6 +169,7 @@ impl Failure {
             Error::Truncated { .. } => MILLRACE_ERROR_TRUNCATED,
             Error::NoCommittedOffset => MILLRACE_ERROR_NO_COMMITTED_OFFSET,
             Error::Stopped { .. } => MILLRACE_ERROR_STOPPED,
+            Error::ConditionFailed { .. } => MILLRACE_ERROR_CONDITION_FAILED,
             _ => MILLRACE_ERROR_OTHER,
         }
     }
@@ -184,6 +189,7 @@ impl ErrorSlot {
             message: c"no error".as_ptr(),
             partition: millrace_partition::NONE,
             error_class: MILLRACE_REPEAT,
+            end_offset: -1,
         },
         message: Message { bytes: [0; MESSAGE_BYTES_MAX], len: 0 },
     };
@@ -203,6 +209,10 @@ impl ErrorSlot {
             message: self.message.bytes.as_ptr().cast(),
             partition,
             error_class: failure.class(),
+            end_offset: match failure {
+                Failure::Client(Error::ConditionFailed { end_offset, .. }, _) => *end_offset,
+                _ => -1,
+            },
         };
         &self.error
     }

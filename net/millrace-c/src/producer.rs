@@ -214,3 +214,19 @@ pub extern "C" fn millrace_resume_sending(
         Ok(state.client.producer().resume(state.topics.get(topic)?.partition(partition))?)
     })
 }
+
+/// Makes all later appends to the partition conditional: the next record is written at `offset` or
+/// not at all, and each further one right after the one before. After a failure, later records fail
+/// too, until you call this again. The topic needs the config millrace.conditional.append.
+#[unsafe(no_mangle)]
+pub extern "C" fn millrace_expect_offset(
+    client: Handle,
+    topic: millrace_topic,
+    partition: i32,
+    offset: i64,
+) -> millrace_status {
+    act(client, |state| {
+        let partition = state.topics.get(topic)?.partition(partition);
+        Ok(state.client.producer().expect_offset(partition, offset)?)
+    })
+}

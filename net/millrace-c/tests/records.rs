@@ -162,3 +162,26 @@ fn values_that_are_written_in_place_are_read_before_a_fresh_end() {
     let mut polls = (0..TIMEOUT_MS / 100).map(|_| ok(millrace_wait(client, 100)));
     assert!(polls.any(|()| millrace_has_reached_end(client, topic, 0) == MILLRACE_OK));
 }
+
+#[test]
+fn a_writer_that_expects_the_wrong_offset_learns_the_end() {
+    let cluster = cluster();
+    let caller = Caller::of(&cluster, &[]);
+    // This topic allows conditions without a config.
+    let (client, topic) = (caller.handle(), caller.open(c"_schemas"));
+    let write_at = |topic, offset| {
+        ok(millrace_expect_offset(client, topic, 0, offset));
+        ok(unsafe { millrace_send(client, topic, 0, c"k".as_ptr().cast(), 1, null(), 0, 0) });
+        unsafe { caller.take(millrace_next_delivery).error.as_ref() }
+    };
+    assert!(write_at(topic, 0).is_none());
+    let error = write_at(topic, 0).unwrap();
+    assert_eq!((error.status, error.end_offset), (MILLRACE_ERROR_CONDITION_FAILED, 1));
+    assert_eq!(caller.send(topic, b"v"), MILLRACE_ERROR_EARLIER_RECORD_FAILED);
+    fails(millrace_resume_sending(client, topic, 0), MILLRACE_ERROR_WRONG_STATE, "expected offset");
+    fails(millrace_expect_offset(client, topic, 0, -1), MILLRACE_ERROR_INVALID, "offset");
+    fails(millrace_expect_offset(client, topic, -1, 0), MILLRACE_ERROR_INVALID, "partition");
+    assert!(write_at(topic, 1).is_none());
+    let unsupported = string(write_at(caller.open(c"plain"), 0).unwrap().message);
+    assert!(unsupported.contains("millrace.conditional.append"), "{unsupported}");
+}

@@ -84,6 +84,13 @@ pub enum Error {
     /// The partition has [stopped](crate::Options::stop_on_failure).
     #[error("an earlier record of the partition has failed; resume the partition to send more")]
     EarlierRecordFailed,
+    /// The log did not end at the [expected offset](crate::Producer::expect_offset).
+    #[error("the log ends at offset {end_offset}, not at the expected offset")]
+    #[non_exhaustive]
+    ConditionFailed {
+        /// The end at the leader, including records that are not replicated yet.
+        end_offset: i64,
+    },
     /// The transaction's offsets do not cover what was read for it: one of those partitions has
     /// left the consumer or was deleted, or an earlier abort has made the offsets obsolete.
     #[error("the offsets do not match the transaction's input; read again after its abort")]
@@ -137,6 +144,7 @@ impl Error {
     pub fn class(&self) -> ErrorClass {
         match self {
             Error::Broker { code, .. } => code.class(),
+            Error::ConditionFailed { .. } => ErrorClass::Fenced,
             Error::MetadataPending
             | Error::BufferFull
             | Error::TimedOut

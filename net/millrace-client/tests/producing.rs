@@ -296,3 +296,22 @@ fn writes_resume_although_the_leader_awaits_the_retry_of_an_expired_batch() {
         assert_eq!(world.brokers.logs[0].numbers(), [0, 3]);
     }
 }
+
+#[test]
+fn conditional_batches_are_pipelined_split_and_retried() {
+    let mut world = warm(options());
+    let partition = world.topic.partition(0);
+    world.session.producer(0).expect_offset(partition, 1).unwrap();
+    world.silent.insert(0);
+    world.send(0, 1..30);
+    assert_eq!(world.count(ApiKey::Produce), 5);
+    assert!(matches!(
+        world.session.producer(0).expect_offset(partition, 1),
+        Err(Error::WrongState { .. })
+    ));
+    world.fault(ApiKey::Produce, Fault::Cut(0));
+    world.brokers.logs[0].batch_bytes_max = Some(130);
+    world.silent.clear();
+    world.run_ms(500);
+    assert_written_in_order(&mut world, 30);
+}

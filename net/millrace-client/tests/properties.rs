@@ -48,30 +48,38 @@ fn step() -> impl Strategy<Value = Step> {
     ]
 }
 
+fn apply(world: &mut World, step: Step, mut send: impl FnMut(&mut World)) {
+    match step {
+        Step::Send(count) => {
+            for _ in 0..count {
+                send(world);
+                world.run_ms(0);
+            }
+        }
+        Step::Burst(count) => {
+            (0..count).for_each(|_| send(world));
+            world.run_ms(0);
+        }
+        Step::Limit(bytes) => world.brokers.logs[0].batch_bytes_max = Some(bytes),
+        Step::Run(ms) => world.run_ms(ms),
+        Step::Fault(api, fault) => world.fault(api, fault),
+        Step::Elect(broker) => world.brokers.logs[0].elect(broker),
+        Step::Silence(broker) => drop(world.silent.insert(broker)),
+        Step::Resume => world.silent.clear(),
+        Step::Disconnect(broker) => world.disconnect(broker),
+    }
+}
+
 /// Returns the number of records sent.
 fn play(steps: &[Step]) -> (World, u64) {
     let mut options = options();
     options.delivery_timeout = std::time::Duration::from_millis(600);
     let (mut world, mut sent) = (reader(options), 0);
     for step in steps.iter().cloned() {
-        match step {
-            Step::Send(count) => {
-                world.send(0, sent..sent + count);
-                sent += count;
-            }
-            Step::Burst(count) => {
-                (sent..sent + count).for_each(|number| world.try_send(0, number).unwrap());
-                sent += count;
-                world.run_ms(0);
-            }
-            Step::Limit(bytes) => world.brokers.logs[0].batch_bytes_max = Some(bytes),
-            Step::Run(ms) => world.run_ms(ms),
-            Step::Fault(api, fault) => world.fault(api, fault),
-            Step::Elect(broker) => world.brokers.logs[0].elect(broker),
-            Step::Silence(broker) => drop(world.silent.insert(broker)),
-            Step::Resume => world.silent.clear(),
-            Step::Disconnect(broker) => world.disconnect(broker),
-        }
+        apply(&mut world, step, |world| {
+            world.try_send(0, sent).unwrap();
+            sent += 1;
+        });
     }
     world.silent.clear();
     world.faults.clear();
@@ -130,6 +138,47 @@ fn use_everything(world: &mut World) -> usize {
 }
 
 proptest! {
+    #[test]
+    fn a_conditional_record_is_written_only_after_the_record_that_its_writer_expects(
+        steps in vec((step(), proptest::bool::weighted(0.15)), 0..40),
+    ) {
+        let mut options = options();
+        options.delivery_timeout = std::time::Duration::from_millis(600);
+        let mut world = World::new(options);
+        let partition = world.topic.partition(0);
+        world.session.producer(0).expect_offset(partition, 0).unwrap();
+        // For each record's number, that of the record which must precede it.
+        let (mut expected, mut previous) = (Vec::new(), None);
+        for (step, has_rival) in steps {
+            if has_rival {
+                let number = expected.len() as u64;
+                expected.push(world.brokers.logs[0].numbers().pop());
+                append(&mut world, 0, number..number + 1);
+            }
+            apply(&mut world, step, |world| {
+                let (number, end) = (expected.len() as u64, world.brokers.logs[0].end_offset());
+                if world.try_send(0, number).is_ok() {
+                    expected.push(previous.replace(number));
+                } else if world.session.producer(0).expect_offset(partition, end).is_ok() {
+                    previous = world.brokers.logs[0].numbers().pop();
+                }
+            });
+        }
+        world.silent.clear();
+        world.run_ms(1000);
+        let log = world.brokers.logs[0].numbers();
+        for (at, number) in log.iter().enumerate() {
+            prop_assert_eq!(expected[*number as usize], log[..at].last().copied());
+        }
+        for delivery in world.deliveries() {
+            match delivery.outcome {
+                Outcome::Written { .. } => prop_assert!(log.contains(&delivery.token)),
+                Outcome::NotWritten(_) => prop_assert!(!log.contains(&delivery.token)),
+                Outcome::Unknown(_) => {}
+            }
+        }
+    }
+
     #[test]
     fn under_faults_each_outcome_is_true_and_no_record_is_doubled_or_reordered(
         steps in vec(step(), 0..60),

@@ -64,3 +64,16 @@ pub(crate) fn u32_at(bytes: &[u8], at: usize) -> u32 {
 pub(crate) fn i64_at(bytes: &[u8], at: usize) -> i64 {
     i64::from_be_bytes(array(bytes, at))
 }
+
+/// The condition of a produced batch. Its base offset, which the checksum does not cover, is 0
+/// without one. N + 1 means "append only if the log ends at N".
+pub fn expected_offset(batch: &[u8]) -> Option<i64> {
+    let base_offset = i64_at(batch, BASE_OFFSET);
+    (base_offset > 0).then(|| base_offset - 1)
+}
+
+/// Sets the [condition](expected_offset) of a finished batch.
+pub fn set_expected_offset(batch: &mut [u8], offset: i64) {
+    batch[BASE_OFFSET..][..size_of::<i64>()]
+        .copy_from_slice(&offset.saturating_add(1).to_be_bytes());
+}

@@ -308,6 +308,9 @@ fn write_partition(
         let message = error.to_string();
         return writer.partition(&PartitionOutcome { error_message: Some(&message), ..failure });
     }
+    if let AppendError::ConditionFailed { log_end_offset } = *error {
+        return writer.partition(&PartitionOutcome { base_offset: log_end_offset, ..failure });
+    }
     if let AppendError::InvalidRecord { index: batch_index, .. } = *error {
         let message = error.to_string();
         let entry = RecordErrorEntry { batch_index, message: Some(message.clone()) };

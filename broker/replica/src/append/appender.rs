@@ -20,7 +20,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
-use config::{Durability, TopicConfig};
+use config::{ConditionalAppend, Durability, TopicConfig};
 use context::{Images, ShardContext};
 use metadata::Offset;
 use partition::{AppendOutcome, BatchSource};
@@ -36,7 +36,8 @@ use crate::acks::append_error::{AppendError, Rejected, will_be_retried};
 use crate::acks::append_part::{AppendPart, AppendResponse, Appended, Origin, Proposal};
 use crate::acks::queued_acks::{PENDING_INDEX, QueuedAcks};
 use crate::acks::replica_acks::ReplicaAcks;
-use crate::append::check::{AppendCheck, PendingCheck, is_checked, run_check, without_condition};
+use crate::append::check::{AppendCheck, PendingCheck, is_checked, run_check};
+use crate::append::condition::check_condition;
 use crate::append::large_batch::LargeBatches;
 use crate::append::queue::WaitingParts;
 use crate::append::rules::{is_rejected_by_the_log, validate};
@@ -332,15 +333,7 @@ impl Appender {
             return self.place(&partition, &config, part, &validated, replica_acks, request);
         }
         let (records, now_ms) = (&part.records, request.now_ms);
-        let validated = match validate(&self.scratch, records, &config, origin, now_ms, validation)
-        {
-            Err(BatchRejection::BaseOffset { base_offset }) => {
-                let check = self.append_check.get();
-                let part = without_condition(check, &partition, part, base_offset)?;
-                return self.try_append(Some(partition), &part, request, Validation::Unbounded);
-            }
-            validated => validated?,
-        };
+        let validated = validate(&self.scratch, records, &config, origin, now_ms, validation)?;
         let Some(validated) = validated else { return Ok(Attempt::IsLarge(config)) };
         if is_checked(&config, origin)
             && let Some(check) = self.append_check.get()
@@ -400,6 +393,12 @@ impl Appender {
         let batch = &validated.header;
         if self.retries.hold_back(partition.id, batch) && !state.continues(batch) {
             return Err(AppendError::TooEarly);
+        }
+        if config.conditional_append != ConditionalAppend::Off
+            && request.origin != Origin::Coordinator
+            && !batch.is_control()
+        {
+            check_condition(&state, batch, record::layout::expected_offset(&part.records))?;
         }
         let known = state.producers().counts();
         let outcome = state.propose(batch, (request.source_of)(part), request.producer_clock_ms)?;

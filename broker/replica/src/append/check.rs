@@ -2,7 +2,7 @@
 //!
 //! Lives on: the shard that owns the partition. The check runs after validation, and only for
 //! clients' batches to topics that ask for it (`TopicConfig::wants_append_check`), so other appends
-//! pay for one branch. Without a wired check, every batch passes and conditional ones are invalid.
+//! pay for one branch. Without a wired check, every batch passes.
 
 use std::cell::RefCell;
 use std::rc::Rc;
@@ -11,10 +11,10 @@ use std::sync::Arc;
 use config::TopicConfig;
 use futures_util::future::LocalBoxFuture;
 use metadata::TopicId;
-use record::{BatchRejection, Decompressor, Scratch};
+use record::{Decompressor, Scratch};
 
 use crate::acks::append_error::AppendError;
-use crate::acks::append_part::{AppendPart, Origin};
+use crate::acks::append_part::Origin;
 use crate::append::validation::{BatchScan, Validation};
 use crate::partitions::partition::Partition;
 
@@ -49,13 +49,6 @@ pub trait AppendCheck {
 
     /// The part of the check that reads records, for large batches.
     fn scanner(&self) -> BatchScanner;
-
-    /// Checks the condition that a batch with a base offset other than 0 stands for. If it holds,
-    /// the batch is appended without an await.
-    ///
-    /// # Errors
-    /// The condition fails, or the topic has no conditional appends.
-    fn check_condition(&self, partition: &Partition, base_offset: i64) -> Result<(), AppendError>;
 }
 
 /// Whether a batch must pass the check.
@@ -78,20 +71,4 @@ pub(crate) fn run_check(
         None => ValidRecords::Bytes(batch, scratch.decompressor()),
     };
     check.check(partition.id.topic, config, records)
-}
-
-/// A part that validation has rejected for its base offset as an ordinary one, if that offset is a
-/// condition which holds. It must be placed without an await.
-pub(crate) fn without_condition(
-    check: Option<Rc<dyn AppendCheck>>,
-    partition: &Partition,
-    part: &AppendPart,
-    base_offset: i64,
-) -> Result<AppendPart, AppendError> {
-    let check = check.ok_or(BatchRejection::BaseOffset { base_offset })?;
-    check.check_condition(partition, base_offset)?;
-    let mut records = part.records.to_vec();
-    // The checksum does not cover the base offset.
-    records[record::layout::BASE_OFFSET..][..size_of::<i64>()].fill(0);
-    Ok(AppendPart { records: records.into(), ..part.clone() })
 }

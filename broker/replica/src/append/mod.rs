@@ -2,6 +2,7 @@
 
 pub(crate) mod appender;
 pub(crate) mod check;
+mod condition;
 pub(crate) mod large_batch;
 mod queue;
 mod rules;

@@ -7,7 +7,7 @@ use std::cell::RefCell;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use config::{CompressionType, TimestampType, TopicConfig};
+use config::{CompressionType, ConditionalAppend, TimestampType, TopicConfig};
 use record::codec::DECOMPRESSED_BYTES_MAX;
 use record::{
     AppendRules, BatchHeader, BatchRejection, Codec, Levels, Scratch, Validated,
@@ -38,12 +38,7 @@ pub(crate) fn validate(
     if let Some(batch) = validation.result(config) {
         return Ok(Some(batch.validated.clone()));
     }
-    let is_bounded = !matches!(validation, Validation::Unbounded);
-    let bytes_max = match is_bounded {
-        true => inline_bytes_max(records, config),
-        false => Some(DECOMPRESSED_BYTES_MAX),
-    };
-    let Some(bytes_max) = bytes_max else { return Ok(None) };
+    let Some(bytes_max) = inline_bytes_max(records, config) else { return Ok(None) };
     let rules = rules(config, origin, now_ms);
     let mut scratch = scratch.borrow_mut();
     if rules.compression.is_some() {
@@ -53,7 +48,7 @@ pub(crate) fn validate(
     let validated = validate_for_append(records, &rules, &mut scratch);
     scratch.decompressor().set_bytes_max(DECOMPRESSED_BYTES_MAX);
     match validated {
-        Err(BatchRejection::DecompressionBomb { .. }) if is_bounded => Ok(None),
+        Err(BatchRejection::DecompressionBomb { .. }) => Ok(None),
         validated => validated.map(Some),
     }
 }
@@ -86,6 +81,7 @@ pub(crate) fn rules(config: &TopicConfig, origin: Origin, now_ms: i64) -> Append
         timestamp_after_max_ms: config.timestamp_after_max_ms,
         now_ms,
         compacted: config.cleanup_policy.compact,
+        allows_condition: config.conditional_append != ConditionalAppend::Off,
         batch_bytes_max: config.max_message_bytes,
         compression: target_codec(config),
         ..AppendRules::default()
@@ -117,8 +113,8 @@ pub(crate) fn levels(config: &TopicConfig) -> Levels {
 /// The most bytes to which the shard decompresses this batch itself; `None` if it is large anyway.
 pub(crate) fn inline_bytes_max(records: &[u8], config: &TopicConfig) -> Option<usize> {
     let header = BatchHeader::parse_prefix(records).ok();
-    // These faults are found before any record is read.
-    let header = header.filter(|it| it.base_offset == 0 && it.size <= config.max_message_bytes);
+    // This fault is found before any record is read.
+    let header = header.filter(|it| it.size <= config.max_message_bytes);
     let Some((header, Ok(source))) = header.map(|it| (it, it.attributes.codec())) else {
         return Some(0);
     };

@@ -16,8 +16,6 @@ pub type BatchScan = Box<dyn Any + Send>;
 pub(crate) enum Validation<'a> {
     /// On the shard, unless the batch is large.
     Bounded,
-    /// On the shard, because no await may separate the batch from a check that it has passed.
-    Unbounded,
     /// It has been validated off the shard.
     Done(&'a ValidBatch),
 }

@@ -125,7 +125,7 @@ impl Accumulator {
     }
 
     #[cold]
-    fn on_unknown_partition(&mut self, partition: i32, count: i32) -> Error {
+    pub fn on_unknown_partition(&mut self, partition: i32, count: i32) -> Error {
         self.doubts_metadata |= partition >= count;
         let problem = format_args!("{partition} is not below the topic's count of {count}");
         Error::invalid("partition", problem)

@@ -27,6 +27,8 @@ pub(super) struct Batch {
     pub deadline: Option<Duration>,
     /// Set when it is first sent. From then on it takes no records.
     pub numbering: Option<ProducerFields>,
+    /// The condition for its append. Set when it is first sent, and kept in a new epoch.
+    pub expected_offset: Option<i64>,
     pub attempt: Option<Attempt>,
     /// Whether an attempt may have written it.
     pub is_in_doubt: bool,
@@ -172,6 +174,8 @@ impl BatchPool {
                 ..fields
             });
             half.builder.set_producer(half.numbering.unwrap_or_default());
+            half.expected_offset =
+                whole.expected_offset.map(|it| it.saturating_add(range.start as i64));
             half.tokens.extend_from_slice(&whole.tokens[range]);
             (half.deadline, half.is_in_doubt) = (whole.deadline, whole.is_in_doubt);
             self.used_bytes += half.bytes();
@@ -217,6 +221,7 @@ fn empty(builder: BatchBuilder, tokens: Vec<u64>, kept_bytes: usize) -> Batch {
         tokens,
         deadline: None,
         numbering: None,
+        expected_offset: None,
         attempt: None,
         is_in_doubt: false,
         is_too_large: false,

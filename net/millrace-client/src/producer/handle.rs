@@ -11,6 +11,8 @@ use crate::{
     Consumer, ConsumerRecord, Delivery, Error, GroupOffsets, ProducerRecord, Topic, TopicPartition,
 };
 
+const IN_FLIGHT: Error =
+    Error::WrongState { problem: "records are in flight; await their deliveries" };
 const NOT_TRANSACTIONAL: Error =
     Error::WrongState { problem: "transactions need the option transactional_id" };
 
@@ -133,18 +135,55 @@ impl Producer<'_> {
     /// Accepts records again for a partition that has [stopped](crate::Options::stop_on_failure).
     ///
     /// # Errors
-    /// [`Error::WrongState`] until all its earlier records have their outcomes.
+    /// [`Error::WrongState`] until all its earlier records have their outcomes, and after
+    /// [`expect_offset`](Self::expect_offset).
     pub fn resume(&mut self, partition: TopicPartition) -> Result<(), Error> {
         if let Some(queue) =
             self.sender.accumulator.queues.find(partition).filter(|it| it.is_stopped)
         {
             if !queue.batches.is_empty() {
+                return Err(IN_FLIGHT);
+            }
+            if queue.next_offset.is_some() {
                 return Err(Error::WrongState {
-                    problem: "records are in flight; await their deliveries",
+                    problem: "appends are conditional; set the expected offset",
                 });
             }
             queue.is_stopped = false;
         }
+        Ok(())
+    }
+
+    /// Makes all later appends to the partition conditional: the next record is written at `offset`
+    /// or not at all, and each further one right after the one before. The topic needs the config
+    /// `millrace.conditional.append`.
+    ///
+    /// If the log ends elsewhere, the delivery has [`Error::ConditionFailed`]. After any failure,
+    /// the partition's later records fail too, until you call this again.
+    ///
+    /// # Errors
+    /// [`Error::WrongState`] for a transactional producer, and until the partition's earlier records
+    /// have their outcomes; [`Error::Invalid`] for the offset or the partition; an error of
+    /// [`Cluster::partition_count`](crate::Cluster::partition_count).
+    pub fn expect_offset(&mut self, partition: TopicPartition, offset: i64) -> Result<(), Error> {
+        if self.sender.transactions.is_some() {
+            return Err(Error::WrongState {
+                problem: "an expected offset cannot be combined with transactional_id",
+            });
+        }
+        if offset < 0 {
+            return Err(Error::invalid("offset", "it is negative"));
+        }
+        let count = self.cx.metadata.partition_count(partition.topic)?;
+        self.warm_up(partition.topic)?;
+        if !(0..count).contains(&partition.partition) {
+            return Err(self.sender.accumulator.on_unknown_partition(partition.partition, count));
+        }
+        let queue = self.sender.accumulator.queues.of(partition);
+        if !queue.batches.is_empty() {
+            return Err(IN_FLIGHT);
+        }
+        (queue.next_offset, queue.is_stopped) = (Some(offset), false);
         Ok(())
     }
 

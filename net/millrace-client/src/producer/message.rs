@@ -1,12 +1,13 @@
 //! Produce responses, versions 9 to 12, and InitProducerId, versions 3 to 5.
 
 use bytes::BufMut;
+use protocol::ErrorCode as Code;
 use protocol::wire::Reader;
 
 use super::queue::ProducerId;
-use crate::ErrorCode;
 use crate::metadata::Leader;
 use crate::wire::{Fault, Parsed, ReadFields, WriteFields};
+use crate::{Error, ErrorCode};
 
 const CURRENT_LEADER_TAG: u32 = 0;
 
@@ -17,6 +18,21 @@ pub(super) struct PartitionResult<'a> {
     pub message: Option<&'a [u8]>,
     pub base_offset: i64,
     pub leader: Option<Leader>,
+}
+
+impl PartitionResult<'_> {
+    pub fn error(&self, is_conditional: bool) -> Error {
+        const UNSUPPORTED: &[u8] = b"an expected offset needs Millrace 0.5 and the topic config millrace.conditional.append";
+        match (self.code.known(), self.base_offset) {
+            (Code::OffsetOutOfRange, end_offset @ 0..) if is_conditional => {
+                Error::ConditionFailed { end_offset }
+            }
+            (Code::InvalidRecord, _) if is_conditional => {
+                self.code.with_message(self.message.or(Some(UNSUPPORTED)))
+            }
+            _ => self.code.with_message(self.message),
+        }
+    }
 }
 
 /// Reads a Produce response up to its throttle time.

@@ -22,7 +22,7 @@ use record::{ProducerFields, increment_sequence};
 use super::batch::{Attempt, Batch, BatchPool};
 use crate::clock::Clock;
 use crate::network::Serial;
-use crate::{Error, ErrorClass, Outcome};
+use crate::{Error, ErrorClass, Options, Outcome};
 
 const WINDOW: usize = 5;
 /// How long a confirmation is relied on. Brokers forget an idle producer after a day by default.
@@ -48,6 +48,8 @@ pub(super) struct Queue {
     needs_split: bool,
     /// Whether it takes and sends no records, after a failure.
     pub is_stopped: bool,
+    /// The expected offset of the next new batch, if appends are conditional.
+    pub next_offset: Option<i64>,
     pub retry_at: Duration,
 }
 
@@ -96,6 +98,10 @@ impl Queue {
         if self.is_stopped && !self.is_in_flight() {
             self.fail_all(&Error::EarlierRecordFailed);
         }
+    }
+
+    pub fn stops_on_failure(&self, options: &Options) -> bool {
+        options.stop_on_failure || self.next_offset.is_some()
     }
 
     pub fn follows_failure(&self, position: usize) -> bool {
@@ -210,6 +216,10 @@ impl Queue {
             batch.builder.set_producer(*next);
             next.base_sequence = increment_sequence(next.base_sequence, batch.tokens.len() as i32);
         }
+        if let (None, Some(next)) = (batch.expected_offset, &mut self.next_offset) {
+            batch.expected_offset = Some(*next);
+            *next = next.saturating_add(batch.tokens.len() as i64);
+        }
         batch.attempt = Some(attempt);
         batch
     }
@@ -272,6 +282,7 @@ fn is_before_append(code: Code) -> bool {
             | Code::InvalidTopicException
             | Code::UnsupportedCompressionType
             | Code::PolicyViolation
+            | Code::OffsetOutOfRange
             | Code::TopicAuthorizationFailed
             | Code::ClusterAuthorizationFailed
             | Code::TransactionalIdAuthorizationFailed

@@ -170,7 +170,7 @@ impl Sender {
             if queue.close_gap().is_some_and(|exhausted| self.id == Some(exhausted)) {
                 self.id = None;
             }
-            if cx.options.stop_on_failure {
+            if queue.stops_on_failure(&cx.options) {
                 queue.stop_after_failure();
             }
         }
@@ -211,7 +211,7 @@ impl Sender {
             queue.use_id(id, self.transactions.is_some());
             if self.budget > 0
                 && let Some(position) = queue.sendable(&mut cx.clock)
-                && !(cx.options.stop_on_failure && queue.follows_failure(position))
+                && !(queue.stops_on_failure(&cx.options) && queue.follows_failure(position))
                 && self.transactions.as_ref().is_none_or(|it| it.may_write(partition))
                 && let Some(leader) = cx.leader(partition)
                 && let Some(connection) = cx.leader_connection(leader.broker, Lane::Produce)
@@ -263,12 +263,16 @@ impl Sender {
                     let name = |out: &mut Vec<u8>, topic| out.text(metadata.name(topic));
                     let batch = |out: &mut Vec<u8>, it: &Sendable| {
                         let queue = self.accumulator.queues.of(it.partition);
-                        let builder = &mut queue.start(it.position, attempt).builder;
-                        let bytes = builder.finish_with(&mut self.compressor);
+                        let batch = queue.start(it.position, attempt);
+                        let bytes = batch.builder.finish_with(&mut self.compressor);
                         let bytes = bytes.expect("compression into memory does not fail");
                         out.put_i32(it.partition.partition);
                         out.put_bytes_len(true, Some(bytes.len()));
+                        let start = out.len();
                         out.extend_from_slice(bytes);
+                        if let Some(offset) = batch.expected_offset {
+                            record::layout::set_expected_offset(&mut out[start..], offset);
+                        }
                         out.end();
                     };
                     out.topics(batches, |it| it.partition.topic, name, batch);
@@ -307,7 +311,7 @@ impl Sender {
                 queue.on_written(position, offset, cx.clock.now());
             }
             code => {
-                let error = result.code.with_message(result.message);
+                let error = result.error(queue.next_offset.is_some());
                 queue.on_rejected(position, code, error, self.transactions.is_none());
                 if code.is_retriable() {
                     queue.retry_at = cx.redirect(partition, result.leader);

@@ -254,7 +254,9 @@ impl Brokers {
                     Err(code) => {
                         let log = &self.logs[data.index as usize % self.logs.len()];
                         let leader = LeaderIdAndEpoch::default().with_leader_id(log.leader.into());
-                        let result = result.with_error_code(code.code()).with_base_offset(-1);
+                        let end =
+                            if code == ErrorCode::OffsetOutOfRange { log.end_offset() } else { -1 };
+                        let result = result.with_error_code(code.code()).with_base_offset(end);
                         result.with_current_leader(leader.with_leader_epoch(log.epoch))
                     }
                 }

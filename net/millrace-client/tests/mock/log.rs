@@ -92,6 +92,9 @@ impl Log {
                 });
             }
         }
+        if new.base_offset > 0 && new.base_offset - 1 != self.end_offset() {
+            return Err(ErrorCode::OffsetOutOfRange);
+        }
         let stored = self.push(batch.to_vec());
         let known = self.producers.entry(new.producer_id).or_default();
         known.retain(|earlier| earlier.producer_epoch == new.producer_epoch);

@@ -29,6 +29,8 @@ pub struct AppendRules {
     pub now_ms: i64,
     /// `cleanup.policy` contains `compact`: records without a key are rejected.
     pub compacted: bool,
+    /// The base offset may hold a [condition](crate::layout::expected_offset), which the caller checks.
+    pub allows_condition: bool,
     /// `max.message.bytes`, for the batch as sent and as rewritten.
     pub batch_bytes_max: usize,
     /// `compression.type`; `None` is `producer`.
@@ -46,6 +48,7 @@ impl Default for AppendRules {
             timestamp_after_max_ms: 3_600_000,
             now_ms: 0,
             compacted: false,
+            allows_condition: false,
             batch_bytes_max: 1_048_588,
             compression: None,
             compressed_check: CompressedCheck::Full,

@@ -95,13 +95,14 @@ pub fn validate_form(sent: &[u8], api_version: i16) -> Result<usize, BatchReject
 fn single_batch<'a>(sent: &'a [u8], rules: &AppendRules) -> Result<BatchView<'a>, BatchRejection> {
     let size = validate_form(sent, rules.api_version)?;
     let base_offset = layout::i64_at(sent, layout::BASE_OFFSET);
-    if base_offset != 0 {
+    if base_offset != 0 && !(rules.allows_condition && base_offset > 0) {
         return Err(BatchRejection::BaseOffset { base_offset });
     }
     if size > rules.batch_bytes_max {
         return Err(BatchRejection::TooLarge { size, max: rules.batch_bytes_max });
     }
-    let view = BatchView::parse(sent).map_err(BatchRejection::Corrupt)?;
+    let mut view = BatchView::parse(sent).map_err(BatchRejection::Corrupt)?;
+    view.header.base_offset = 0;
     view.verify_crc().map_err(BatchRejection::Corrupt)?;
     Ok(view)
 }

@@ -1,0 +1,124 @@
+//! Conditional appends: a batch is appended only if the log ends where its writer expects.
+//!
+//! Pure; no await separates the check from the append. Source: KAFKA-2260.
+//!
+//! An offset alone cannot protect a pipeline, because a rival may write as many records as a batch
+//! that has failed. That batch leaves a gap in its producer's sequences, which stops the later ones.
+
+use config::ConditionalAppend;
+use partition::{PartitionState, SequenceError};
+use record::BatchHeader;
+
+use crate::acks::append_error::AppendError;
+
+/// Checks a client's valid batch for a topic with `millrace.conditional.append`.
+pub(crate) fn check_condition(
+    state: &PartitionState,
+    batch: &BatchHeader,
+    expected_offset: Option<i64>,
+) -> Result<(), AppendError> {
+    // A retry of a stored batch succeeds, and a gap has its own error.
+    if batch.has_producer_id() && !state.producers().is_next(batch) {
+        return Ok(());
+    }
+    let Some(expected_offset) = expected_offset else {
+        let reason = "the topic requires an expected offset (millrace.conditional.append=required)";
+        return match state.config().conditional_append {
+            ConditionalAppend::Required => {
+                Err(AppendError::InvalidRecord { index: 0, reason: reason.into() })
+            }
+            ConditionalAppend::Off | ConditionalAppend::Allowed => Ok(()),
+        };
+    };
+    // Elsewhere an unknown producer may start at any sequence, which would hide a gap.
+    let (producer_id, found) = (batch.producer_id, batch.base_sequence);
+    if batch.has_producer_id() && found != 0 && !state.producers().knows(producer_id) {
+        return Err(SequenceError::OutOfOrder { producer_id, expected: 0, found }.into());
+    }
+    // Uncommitted batches count: if they are lost, so is every batch after them.
+    match state.log_end_offset() {
+        log_end_offset if log_end_offset == expected_offset => Ok(()),
+        log_end_offset => Err(AppendError::ConditionFailed { log_end_offset }),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use metadata::{ConfigChange, ConfigResource, MetadataRecord, PartitionId};
+    use record::{BatchBuilder, BatchRejection, ProducerFields};
+
+    use super::*;
+    use crate::acks::append_part::{AppendPart, Origin};
+    use crate::fixture::{Bench, TOPIC, on_a_shard};
+
+    async fn set_mode(bench: &Bench, mode: &str) {
+        let changes = vec![ConfigChange {
+            key: "millrace.conditional.append".into(),
+            value: Some(mode.into()),
+        }];
+        bench
+            .change(&[MetadataRecord::AlterConfig {
+                resource: ConfigResource::Topic(TOPIC),
+                changes,
+            }])
+            .await;
+    }
+
+    async fn append_at(
+        bench: &Bench,
+        (producer_id, base_sequence): (i64, i32),
+        offset: i64,
+    ) -> Result<i64, AppendError> {
+        let mut batch = BatchBuilder::new().producer(ProducerFields {
+            producer_id,
+            producer_epoch: 0,
+            base_sequence,
+        });
+        (0..2).for_each(|_| batch.push(1_000, None, None, &[]).unwrap());
+        let mut records = batch.finish().unwrap().to_vec();
+        record::layout::set_expected_offset(&mut records, offset);
+        let partition = PartitionId { topic: TOPIC, index: 0 };
+        let parts = vec![AppendPart { slot: 0, partition, records: records.into(), missing: None }];
+        let origin = Origin::Client { api_version: 9, all: true, sender: crate::Sender::NODE };
+        let response = bench.shard.appender.append(parts, origin, None).await.remove(0).1;
+        response.map(|it| it.base_offset.0).map_err(|it| it.error)
+    }
+
+    #[test]
+    fn no_batch_follows_a_failed_one_although_a_rival_has_written_as_many_records() {
+        on_a_shard(|bench| async move {
+            set_mode(&bench, "allowed").await;
+            // The partition knows the loser only in the second round.
+            for (sequence, end) in [(0, 0), (2, 4)] {
+                assert_eq!(append_at(&bench, (1, sequence), end).await.unwrap(), end);
+                let lost = append_at(&bench, (2, sequence), end).await.unwrap_err();
+                assert_eq!(lost.to_string(), format!("the log ends at offset {}", end + 2));
+                let next = append_at(&bench, (2, sequence + 2), end + 2).await;
+                assert!(matches!(next, Err(AppendError::Sequence(_))), "{next:?}");
+                assert_eq!(append_at(&bench, (2, sequence), end + 2).await.unwrap(), end + 2);
+                assert_eq!(append_at(&bench, (1, sequence), end).await.unwrap(), end, "a retry");
+            }
+        });
+    }
+
+    #[test]
+    fn a_topic_rejects_allows_or_requires_a_condition() {
+        on_a_shard(|bench| async move {
+            let is_invalid =
+                |it| matches!(it, Err(AppendError::Batch(BatchRejection::BaseOffset { .. })));
+            assert!(is_invalid(append_at(&bench, (1, 0), 0).await));
+            set_mode(&bench, "allowed").await;
+            assert_eq!(bench.append_sequence(0).await.unwrap(), 0);
+            set_mode(&bench, "required").await;
+            assert_eq!(bench.append_sequence(0).await.unwrap(), 0, "a retry");
+            assert!(matches!(
+                bench.append_sequence(1).await,
+                Err(AppendError::InvalidRecord { .. })
+            ));
+            assert!(is_invalid(append_at(&bench, (1, 0), i64::MIN).await));
+            let far = append_at(&bench, (1, 0), i64::MAX).await;
+            assert!(matches!(far, Err(AppendError::ConditionFailed { log_end_offset: 1 })));
+            assert_eq!(append_at(&bench, (1, 0), 1).await.unwrap(), 1);
+        });
+    }
+}
