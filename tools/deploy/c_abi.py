@@ -48,7 +48,7 @@ def assertions_of(released_header: Path) -> str:
     source = [f"void *functions[] = {{{', '.join(name for _, name in functions)}}};"]
     # C accepts a second declaration only if it has the same type.
     source += [declaration for declaration, _ in functions] + re.findall(r"typedef \w+_t \w+;", text)
-    facts = [f"{name} == {value}" for name, value in re.findall(r"(MILLRACE_\w+) (?:= )?(-?\d+)", text)]
+    facts = [f"{name} == {value}" for name, value in re.findall(r"(MILLRACE_(?!VERSION)\w+) (?:= )?(-?\d+)", text)]
     for fields, new in re.findall(r"typedef struct \{([^}]*)\} (\w+);", text):
         old = f"struct released_{new}"
         source.append(f"{old} {{{fields}}};")

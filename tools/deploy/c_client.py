@@ -130,6 +130,13 @@ def start_nodes(nodes: dict[int, Process], *ids: int) -> None:
     eventually(lambda: millrace("cluster", "health"), *nodes.values())
 
 
+def start_cluster() -> dict[int, Process]:
+    sh(CERTIFICATES)
+    nodes: dict[int, Process] = {}
+    start_nodes(nodes, *NODES)
+    return nodes
+
+
 def committed_fills() -> str:
     return millrace("consume", "fills", "--isolation", "read_committed").replace("filled:", "")
 
@@ -188,12 +195,10 @@ def checks() -> Iterator[str]:
     follow_the_manual()
     yield "the manual's commands and programs run"
 
-    run("javac", "-Xlint:all", "-Werror", "-d", "classes", EXAMPLES / "Gateway.java")
+    run("javac", "-Xlint:all", "-Werror", "-d", "classes", "-sourcepath", EXAMPLES, EXAMPLES / "Gateway.java")
     sanitizers = "-g -fsanitize=address,undefined -fno-sanitize-recover=all"
     sh(f"c++ -std=c++17 {sanitizers} {EXAMPLES}/matcher.cpp -o checked-matcher $(pkg-config --cflags --libs millrace)")
-    sh(CERTIFICATES)
-    nodes: dict[int, Process] = {}
-    start_nodes(nodes, *NODES)
+    nodes = start_cluster()
     for topic in ("orders", "fills"):
         millrace("topic", "create", topic, "--partitions", "3")
     orders = [kill_leaders(nodes)]

@@ -13,7 +13,7 @@
 #include <time.h>
 #include <unistd.h>
 
-// Programs that were built earlier, and Gateway.java, rely on these.
+// Programs that were built earlier rely on these.
 _Static_assert(sizeof(millrace_status) == 4 && sizeof(millrace_partition) == 8, "");
 _Static_assert(sizeof(millrace_header) == 32, "");
 _Static_assert(offsetof(millrace_error, message) == 8 && offsetof(millrace_error, partition) == 16, "");

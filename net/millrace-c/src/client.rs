@@ -12,6 +12,9 @@ use crate::millrace_status::{self, *};
 use crate::state::{act, query};
 use crate::{Handle, millrace_client, millrace_options, millrace_topic};
 
+/// The version of this header: 10000 * major + 100 * minor + patch. Headers before 0.5 lack it.
+pub const MILLRACE_VERSION: u32 = 500;
+
 /// The bits of millrace_transports.
 #[derive(Debug, Clone, Copy)]
 #[repr(u32)]

@@ -22,3 +22,11 @@ fn the_header_is_current() {
     let is_current = std::fs::read_to_string(path).unwrap() == generated;
     assert!(is_current, "millrace.h is out of date; run cargo xtask generate header");
 }
+
+#[test]
+fn the_macro_and_the_maven_artifact_have_the_version_of_the_library() {
+    let version = env!("CARGO_PKG_VERSION");
+    let number = version.split('.').fold(0, |sum, part| 100 * sum + part.parse::<u32>().unwrap());
+    assert_eq!(millrace_c::MILLRACE_VERSION, number);
+    assert!(include_str!("../java/pom.xml").contains(&format!("<version>{version}</version>")));
+}

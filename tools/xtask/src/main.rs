@@ -71,6 +71,8 @@ enum Command {
     Fixtures(upgrade::FixtureArgs),
     /// Build a tarball, a Debian package and a container image
     Dist(dist::Args),
+    /// Build only the C library, with its header, CMake package, Java project and examples
+    Library(dist::LibraryArgs),
     /// Run the merge gate; with --full also the slow suites
     Ci(ci::Args),
 }
@@ -97,6 +99,7 @@ fn main() -> ExitCode {
         Command::Upgrade(args) => upgrade::run(&args),
         Command::Fixtures(args) => upgrade::write_fixtures(&args),
         Command::Dist(args) => dist::run(&args),
+        Command::Library(args) => dist::install_library(&args),
         Command::Ci(args) => ci::run(&args),
     };
     match done {

@@ -2,7 +2,8 @@
 
 use super::contents::Contents;
 use crate::step;
-use anyhow::Result;
+use anyhow::{Context, Result};
+use std::fs;
 use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
 
@@ -10,7 +11,40 @@ pub const PROFILE: &str = "c-library";
 const CRATE: &str = "net/millrace-c";
 /// Its number changes only if programs that were built earlier stop working.
 const SONAME: &str = "libmillrace.so.0";
+const JAVA_PACKAGE: &str = "java/src/main/java/millrace";
 const ARCHIVE: &str = "libmillrace.a";
+
+#[derive(clap::Args)]
+pub struct Args {
+    /// The directory that gets include, lib and share; default: target/libmillrace
+    #[arg(long, value_name = "DIR")]
+    out: Option<PathBuf>,
+    /// `dev` builds it unoptimized
+    #[arg(long, default_value = PROFILE, value_parser = [PROFILE, "dev"])]
+    profile: String,
+}
+
+pub fn install(args: &Args) -> Result<bool> {
+    let root =
+        std::path::absolute(args.out.clone().unwrap_or(step::target_dir().join("libmillrace")))?;
+    let work = step::target_dir().join("library-staging");
+    if work.exists() {
+        fs::remove_dir_all(&work)?;
+    }
+    for dir in [&root, &work] {
+        fs::create_dir_all(dir).with_context(|| format!("cannot create {}", dir.display()))?;
+    }
+    Library::build_with(&work, &args.profile)?.stage(&Contents { root: work.clone() }, "prefix")?;
+    // Overwriting a library in place would crash the programs that have it loaded.
+    step::must(
+        step::command("cp")
+            .args(["-RPT", "--remove-destination"])
+            .arg(work.join("prefix"))
+            .arg(root.join(".")),
+    )?;
+    println!("{}", root.display());
+    Ok(true)
+}
 
 /// A directory with both libraries.
 pub struct Library {
@@ -19,12 +53,18 @@ pub struct Library {
 
 impl Library {
     pub fn build(work: &Path) -> Result<Library> {
+        Library::build_with(work, PROFILE)
+    }
+
+    fn build_with(work: &Path, profile: &str) -> Result<Library> {
         let mut cargo = step::cargo();
-        cargo.args(["rustc", "--locked", "--package=millrace-c", "--profile", PROFILE]);
+        cargo.args(["rustc", "--locked", "--package=millrace-c", "--profile", profile]);
         cargo.args(["--crate-type=cdylib,staticlib", "--"]);
         // A resolver's thread can outlive its client, so `dlclose` must leave the code mapped.
         step::must(cargo.arg(format!("-Clink-arg=-Wl,-soname,{SONAME},-z,nodelete")))?;
-        let built = step::target_dir().join(PROFILE).join("libmillrace_c");
+        let built = step::target_dir()
+            .join(if profile == "dev" { "debug" } else { profile })
+            .join("libmillrace_c");
         let library = Library { dir: work.to_owned() };
         let mut strip = step::command("strip");
         step::must(strip.arg("-o").arg(library.shared()).arg(built.with_extension("so")))?;
@@ -52,7 +92,7 @@ impl Library {
         step::must(step::command("ar").arg("rcsD").arg(self.dir.join(ARCHIVE)).arg(&object))
     }
 
-    /// Adds the libraries, the header, the pkg-config file and the examples below `prefix`.
+    /// Adds the libraries, the header, the files for build tools, Java and the examples below `prefix`.
     pub fn stage(&self, contents: &Contents, prefix: &str) -> Result<()> {
         for name in [SONAME, ARCHIVE] {
             contents.copy(&self.dir.join(name), &format!("{prefix}/lib/{name}"))?;
@@ -60,13 +100,31 @@ impl Library {
         symlink(SONAME, contents.root.join(prefix).join("lib/libmillrace.so"))?;
         for (source, path) in [
             ("include/millrace.h", "include/millrace.h"),
-            ("examples/matcher.cpp", "share/millrace/examples/matcher.cpp"),
-            ("examples/Gateway.java", "share/millrace/examples/Gateway.java"),
+            ("cmake/millrace-config.cmake", "lib/cmake/millrace/millrace-config.cmake"),
+            ("java/pom.xml", "share/millrace/java/pom.xml"),
         ] {
             contents.copy(&Path::new(CRATE).join(source), &format!("{prefix}/{path}"))?;
         }
-        let template = std::fs::read_to_string(step::root().join(CRATE).join("millrace.pc.in"))?;
-        let text = template.replace("@VERSION@", env!("CARGO_PKG_VERSION"));
-        contents.write(&format!("{prefix}/lib/pkgconfig/millrace.pc"), &text)
+        let (source, share) = (step::root().join(CRATE), format!("{prefix}/share/millrace"));
+        for folder in ["examples", JAVA_PACKAGE] {
+            for file in fs::read_dir(source.join(folder))? {
+                let file = file?;
+                contents.copy(
+                    &file.path(),
+                    &format!("{share}/{folder}/{}", file.file_name().display()),
+                )?;
+            }
+        }
+        // `java Gateway.java` compiles the packages beside that file.
+        symlink(format!("../{JAVA_PACKAGE}"), contents.root.join(share).join("examples/millrace"))?;
+        for (template, path) in [
+            ("millrace.pc.in", "pkgconfig/millrace.pc"),
+            ("cmake/version.cmake.in", "cmake/millrace/millrace-config-version.cmake"),
+        ] {
+            let text = fs::read_to_string(source.join(template))?
+                .replace("@VERSION@", env!("CARGO_PKG_VERSION"));
+            contents.write(&format!("{prefix}/lib/{path}"), &text)?;
+        }
+        Ok(())
     }
 }

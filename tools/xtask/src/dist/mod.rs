@@ -9,5 +9,7 @@ mod library;
 mod oci;
 mod run;
 
-pub use library::{Library, PROFILE as LIBRARY_PROFILE};
+pub use library::{
+    Args as LibraryArgs, Library, PROFILE as LIBRARY_PROFILE, install as install_library,
+};
 pub use run::{Args, run};
