@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use config::{BrokerValues, TopicOverrides};
-use metadata::ConfigChange;
+use metadata::{ConfigChange, FormatVersion, Image};
 
 use crate::source::SourceConfig;
 
@@ -31,20 +31,33 @@ const EFFECTIVE_KEYS: [&str; 8] = [
     "message.timestamp.type",
 ];
 
+/// Synced despite its prefix, or a promoted mirror would no longer fence its writers.
+const CONDITION_KEY: &str = "millrace.conditional.append";
+
 pub(crate) fn is_synced(key: &str) -> bool {
-    config::topic_key(key).is_some() && !LOCAL_PREFIXES.iter().any(|it| key.starts_with(it))
+    let is_local = key != CONDITION_KEY && LOCAL_PREFIXES.iter().any(|it| key.starts_with(it));
+    config::topic_key(key).is_some() && !is_local
 }
 
 /// Turns the configs of source topics into overrides.
+#[derive(Default)]
 pub(crate) struct ConfigRules {
+    /// Whether the finalized format version has [`CONDITION_KEY`].
+    stores_conditions: bool,
     /// What a topic of this cluster inherits.
     inherited: BTreeMap<String, String>,
 }
 
 impl ConfigRules {
-    pub(crate) fn new(defaults: &BrokerValues) -> ConfigRules {
+    pub(crate) fn of(image: &Image) -> ConfigRules {
+        let stores_conditions = image.format_version() >= FormatVersion::V14;
+        ConfigRules { stores_conditions, ..ConfigRules::new(image.defaults()) }
+    }
+
+    fn new(defaults: &BrokerValues) -> ConfigRules {
         let entries = TopicOverrides::default().describe(defaults).into_iter();
-        ConfigRules { inherited: entries.filter_map(|it| Some((it.name, it.value?))).collect() }
+        let inherited = entries.filter_map(|it| Some((it.name, it.value?))).collect();
+        ConfigRules { inherited, ..ConfigRules::default() }
     }
 
     /// The synced overrides of a mirror. Values that this cluster rejects go to `notices`.
@@ -67,6 +80,9 @@ impl ConfigRules {
                         .push(format!("topic {topic}: {key} has a value that is invalid here")),
                 }
             }
+        }
+        if !self.stores_conditions && overrides.remove(CONDITION_KEY).is_some() {
+            notices.push(format!("topic {topic}: {CONDITION_KEY} needs format version 14 here"));
         }
         overrides
     }
@@ -92,11 +108,26 @@ mod tests {
         pairs.iter().map(|(key, value)| (key.to_string(), value.to_string())).collect()
     }
 
+    #[test]
+    fn the_append_condition_is_copied_once_the_format_has_it_and_reported_until_then() {
+        let (key, value) = (CONDITION_KEY.into(), "required".into());
+        let source = [SourceConfig { key, value, is_override: true }];
+        for (stores_conditions, expected) in [(false, (0, 1)), (true, (1, 0))] {
+            let rules = ConfigRules { stores_conditions, ..ConfigRules::default() };
+            let mut notices = Vec::new();
+            assert_eq!(
+                (rules.overrides("t", &source, &mut notices).len(), notices.len()),
+                expected
+            );
+        }
+    }
+
     /// A link stores these keys without checking the finalized version, which may be its own.
     #[test]
-    fn no_synced_key_needs_a_later_format_than_links_do() {
-        use metadata::FormatVersion;
-        for key in config::topic_keys().filter(|key| is_synced(key.name)) {
+    fn no_other_synced_key_needs_a_later_format_than_links_do() {
+        for key in
+            config::topic_keys().filter(|key| is_synced(key.name) && key.name != CONDITION_KEY)
+        {
             let needed = FormatVersion::from(key.format_if_true.unwrap_or(key.format));
             assert!(needed <= FormatVersion::V5, "{} needs format {needed}", key.name);
         }
@@ -120,7 +151,11 @@ mod tests {
         });
         let inherited = map(&[("retention.ms", "604800000"), ("cleanup.policy", "delete")]);
         let mut notices = Vec::new();
-        let wanted = ConfigRules { inherited }.overrides("t", &source, &mut notices);
+        let wanted = ConfigRules { inherited, ..ConfigRules::default() }.overrides(
+            "t",
+            &source,
+            &mut notices,
+        );
         assert_eq!(wanted, map(&[("compression.type", "zstd"), ("retention.ms", "-1")]));
         assert_eq!(notices, ["topic t: segment.bytes has a value that is invalid here"]);
 
