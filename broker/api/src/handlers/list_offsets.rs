@@ -67,9 +67,11 @@ pub async fn handle(ctx: RequestContext, request: ListOffsetsRequest) -> ListOff
     let confirms = request.unknown_tagged_fields.contains_key(&CONFIRM_LEADER_TAG.into());
     let found = ctx.scatter(queries, move |replicas, parts| async move {
         let mut found = Vec::with_capacity(parts.len());
+        let to_confirm = parts.iter().take_while(|_| confirms).map(|(id, _)| *id);
+        let unconfirmed = replicas.lookups.unconfirmed(to_confirm).await;
         for (id, (place, (timestamp, epoch))) in parts {
             yield_if_slice_used().await;
-            let offset = match confirms && !replicas.lookups.still_leads(id).await {
+            let offset = match unconfirmed.contains(&id) {
                 true => Err(LookupError::NotLeader),
                 false => replicas.lookups.list_offset(id, timestamp, epoch, read_committed).await,
             };

@@ -3,12 +3,14 @@
 //! Lives on: the shard that owns the partitions. Source: Kafka's
 //! `Partition.fetchOffsetForTimestamp` and `lastOffsetForLeaderEpoch`.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
 use context::Images;
-use futures_util::future::LocalBoxFuture;
+use futures_util::future::{LocalBoxFuture, join_all};
 use metadata::{LeaderEpoch, Offset, PartitionId};
 use partition::{ActiveProducer, PartitionState};
+use runtime::task::yield_if_slice_used;
 
 use crate::handles::membership::Membership;
 use crate::handles::raft::Raft;
@@ -135,6 +137,28 @@ impl OffsetLookup {
             Some(group) => self.raft.confirm_leadership(group).await,
             None => false,
         }
+    }
+
+    /// The partitions for which [`Self::still_leads`] is false. Their groups are asked
+    /// concurrently, and each only once.
+    pub async fn unconfirmed(
+        &self,
+        ids: impl Iterator<Item = PartitionId>,
+    ) -> BTreeSet<PartitionId> {
+        if !self.membership.is_member() {
+            return BTreeSet::new();
+        }
+        let mut by_group = BTreeMap::<_, Vec<_>>::new();
+        for id in ids {
+            yield_if_slice_used().await;
+            let group = self.partitions.get(id).map(|partition| partition.state.borrow().group());
+            by_group.entry(group).or_default().push(id);
+        }
+        let rounds = by_group.into_iter().map(async |(group, ids)| match group {
+            Some(group) if self.raft.confirm_leadership(group).await => Vec::new(),
+            _ => ids,
+        });
+        join_all(rounds).await.into_iter().flatten().collect()
     }
 
     pub(crate) fn known(&self, id: PartitionId) -> Result<Rc<Partition>, LookupError> {
