@@ -417,7 +417,7 @@ millrace_status millrace_lag(millrace_client *client,
                              int32_t partition,
                              int64_t *lag);
 
-// Asks the partition's leader where the log ends. Unlike the lag, that end covers every record that
+// Asks the leader where the partition ends. Unlike the lag, that end covers every record that
 // was acknowledged before this call, or written by a predecessor that this client is fencing.
 millrace_status millrace_request_end(millrace_client *client,
                                      millrace_topic topic,
@@ -557,7 +557,7 @@ millrace_status millrace_expect_offset(millrace_client *client,
 // Takes the next record to process exactly once, and begins a transaction with the first. Send its
 // output, repeat, and then call millrace_transact_commit. It returns MILLRACE_NONE while no record
 // is fetched or the previous transaction is ending. After an abort, it returns the records again.
-// If a MILLRACE_HOPELESS error has turned the commit into that abort, it first fails once with that
+// If a MILLRACE_HOPELESS error has turned the commit into that abort, it fails once with that
 // error. It needs the options group_id and transactional_id.
 millrace_status millrace_transact_next(millrace_client *client, const millrace_record **record);
 

@@ -271,7 +271,7 @@ pub extern "C" fn millrace_lag(
     inspect(client, (topic, partition), (lag, "lag"), |consumer, it| consumer.lag(it))
 }
 
-/// Asks the partition's leader where the log ends. Unlike the lag, that end covers every record that
+/// Asks the leader where the partition ends. Unlike the lag, that end covers every record that
 /// was acknowledged before this call, or written by a predecessor that this client is fencing.
 #[unsafe(no_mangle)]
 pub extern "C" fn millrace_request_end(

@@ -87,7 +87,7 @@ impl Transact {
 /// Takes the next record to process exactly once, and begins a transaction with the first. Send its
 /// output, repeat, and then call millrace_transact_commit. It returns MILLRACE_NONE while no record
 /// is fetched or the previous transaction is ending. After an abort, it returns the records again.
-/// If a MILLRACE_HOPELESS error has turned the commit into that abort, it first fails once with that
+/// If a MILLRACE_HOPELESS error has turned the commit into that abort, it fails once with that
 /// error. It needs the options group_id and transactional_id.
 #[unsafe(no_mangle)]
 pub extern "C" fn millrace_transact_next(

@@ -145,6 +145,9 @@ impl Error {
         match self {
             Error::Broker { code, .. } => code.class(),
             Error::ConditionFailed { .. } => ErrorClass::Fenced,
+            Error::Stopped { cause, .. } => cause.class(),
+            // The delivery of the earlier record says whether to resume the partition.
+            Error::EarlierRecordFailed => ErrorClass::Repeat,
             Error::MetadataPending
             | Error::BufferFull
             | Error::TimedOut
@@ -156,11 +159,9 @@ impl Error {
             | Error::RecordTooLarge { .. }
             | Error::Authentication { .. }
             | Error::Protocol { .. }
-            | Error::EarlierRecordFailed
             | Error::Corrupt { .. }
             | Error::Truncated { .. }
-            | Error::NoCommittedOffset
-            | Error::Stopped { .. } => ErrorClass::Hopeless,
+            | Error::NoCommittedOffset => ErrorClass::Hopeless,
         }
     }
 

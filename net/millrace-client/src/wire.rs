@@ -37,6 +37,7 @@ impl Api {
     pub const ADD_OFFSETS: Api = Api::new(ApiKey::AddOffsetsToTxn, 3, 4);
     pub const END_TXN: Api = Api::new(ApiKey::EndTxn, 3, 5);
     pub const TXN_OFFSET_COMMIT: Api = Api::new(ApiKey::TxnOffsetCommit, 3, 5);
+    pub const DESCRIBE_GROUP: Api = Api::new(ApiKey::ConsumerGroupDescribe, 0, 0);
     pub const HEARTBEAT: Api = Api::new(ApiKey::ConsumerGroupHeartbeat, 1, 1);
 
     pub const fn new(key: ApiKey, min: i16, max: i16) -> Api {

@@ -298,3 +298,28 @@ fn paused_partitions_keep_their_records_and_leave_room_for_the_others() {
         }
     }
 }
+
+#[test]
+fn paused_partitions_keep_a_bounded_amount_and_fetch_the_rest_again() {
+    let mut options = options();
+    (options.receive_buffer_bytes, options.fetch_bytes_max) = (1, 1000);
+    let mut world = World::new(options);
+    let partitions = [0, 1].map(|it| world.topic.partition(it));
+    for partition in partitions {
+        append(&mut world, partition.partition as usize, 0..3000);
+        assign(&mut world, partition.partition, Start::Earliest);
+        world.run_ms(200);
+        assert_eq!(world.next_number(), Ok(Some(0)));
+        world.session.consumer().pause(partition).unwrap();
+        assert_eq!(world.next_number(), Ok(None));
+    }
+    world.run_ms(1000);
+    partitions.iter().for_each(|it| world.session.consumer().resume(*it).unwrap());
+    let mut numbers = world.read();
+    assert!(numbers.len() < 3000);
+    for _ in partitions {
+        world.run_ms(1000);
+        numbers.extend(world.read());
+    }
+    assert!(numbers.into_iter().eq((1..3000).chain(1..3000)));
+}

@@ -7,6 +7,7 @@ use protocol::{ApiKey, ErrorCode};
 use crate::consuming::append;
 use crate::groups::in_group;
 use crate::mock::{Fault, World, options};
+use crate::replay::seek;
 
 pub fn transactional(mut options: Options) -> Options {
     options.transactional_id = Some("id".into());
@@ -56,7 +57,7 @@ pub fn commits(world: &mut World) -> bool {
     world.events().contains(&Event::TransactionCommitted)
 }
 
-fn abort(world: &mut World) {
+pub fn abort(world: &mut World) {
     world.session.producer(0).abort_transaction().unwrap();
     world.run_ms(500);
 }
@@ -330,10 +331,11 @@ fn transact_returns_the_cause_of_an_abort_once_if_a_repetition_is_hopeless() {
 }
 
 #[test]
-fn an_abort_repeats_exactly_the_records_of_transact_wherever_the_offset_of_the_group_is() {
+fn after_a_replay_an_abort_repeats_only_the_records_of_transact_whatever_the_group_has() {
     for committed in [None, Some((0, 0)), Some((0, 1)), Some((0, 3))] {
         let mut world = member(transactional(in_group()));
         world.brokers.coordinators.committed.extend(committed);
+        seek(&mut world, Start::Earliest);
         assert_eq!(world.next_number(), Ok(Some(0)));
         assert_eq!(transact(&mut world, 2), Err(Error::BufferFull));
         world.run_ms(500);
@@ -363,7 +365,7 @@ fn unassigning_a_partition_aborts_only_if_its_records_may_be_input() {
 }
 
 #[test]
-fn a_successor_joins_the_group_as_the_member_that_it_has_fenced() {
+fn a_successor_has_the_instance_id_of_its_predecessor_but_its_own_member_id() {
     let [first, successor, other] = [(1, "a"), (2, "a"), (3, "b")].map(|(seed, id)| {
         let (mut world, mut options) = (World::unconnected(options()), in_group());
         options.transactional_id = Some(id.into());
@@ -371,22 +373,21 @@ fn a_successor_joins_the_group_as_the_member_that_it_has_fenced() {
         world.topic = world.session.topic("t").unwrap();
         world.session.consumer().subscribe(&[world.topic]).unwrap();
         world.run_ms(200);
-        world.brokers.coordinators.member_ids
+        world.brokers.coordinators
     });
-    assert!(first == successor && first != other);
+    assert_ne!(first.member_ids, successor.member_ids);
+    assert!(first.instances == successor.instances && first.instances != other.instances);
 }
 
 #[test]
-fn a_fenced_member_leaves_its_place_to_its_successor() {
+fn a_fenced_member_leaves_and_no_longer_uses_the_instance_id() {
     let mut world = copier();
     world.brokers.coordinators.producer_epoch += 5;
     world.run_ms(100);
     assert!(matches!(world.news()[..], [Event::ProducerFailed { .. }, Event::Lost { .. }]));
-    world.requests.clear();
-    world.session.consumer().unsubscribe();
-    world.run_ms(5000);
-    assert_eq!(world.count(ApiKey::ConsumerGroupHeartbeat), 0);
+    assert_eq!(std::mem::take(&mut world.brokers.coordinators.instances).pop().unwrap().1, -1);
     world.session.consumer().subscribe(&[world.topic]).unwrap();
     world.run_ms(200);
-    assert_eq!(world.brokers.coordinators.member_ids.len(), 2);
+    assert!(matches!(world.news()[..], [Event::Assigned { .. }]));
+    assert_eq!(world.brokers.coordinators.instances, []);
 }

@@ -15,6 +15,7 @@ mod model;
 mod producing;
 mod properties;
 mod readiness;
+mod replay;
 mod splitting;
 mod stalls;
 mod standby;

@@ -28,6 +28,8 @@ enum Style {
 #[derive(Debug, Clone, Copy, PartialEq)]
 enum Ending {
     Commit,
+    /// Reads ahead while the commit is pending, and then returns.
+    CommitAndPeek,
     LostResponse,
     Abort,
     RecordsExpire,
@@ -57,7 +59,7 @@ fn step() -> impl Strategy<Value = Step> {
     use {Ending::*, GoLive::*, Style::*};
     let style = select(&[Transact, BeginFirst, ReadFirst][..]);
     let ending = select(
-        &[Commit, Commit, LostResponse, Abort, RecordsExpire, TransactionExpires, Crash][..],
+        &[Commit, CommitAndPeek, LostResponse, Abort, RecordsExpire, TransactionExpires, Crash][..],
     );
     let go_live = select(&[ReadOn, Seek, Reassign, ReadAheadAndReturn][..]);
     prop_oneof![
@@ -151,7 +153,7 @@ impl Matcher {
     fn fill(&mut self, style: Style, count: u64, ending: Ending) {
         let rejections = |api, code| vec![(api, Fault::Reject(code)); 99];
         self.world.faults = match ending {
-            Ending::Commit | Ending::Abort => Vec::new(),
+            Ending::Commit | Ending::CommitAndPeek | Ending::Abort => Vec::new(),
             Ending::LostResponse => vec![(ApiKey::EndTxn, Fault::Cut(0))],
             Ending::RecordsExpire => rejections(ApiKey::Produce, ErrorCode::NotEnoughReplicas),
             Ending::TransactionExpires | Ending::Crash => {
@@ -159,6 +161,11 @@ impl Matcher {
             }
         };
         self.submit(style, count, ending == Ending::Abort);
+        if ending == Ending::CommitAndPeek {
+            let next = self.filled + count;
+            self.take(next..next + 1);
+            self.assign(ORDERS, Start::Offset(next as i64));
+        }
         let world = &mut self.world;
         world.run_ms(400);
         world.faults.clear();
@@ -171,7 +178,10 @@ impl Matcher {
             world.brokers.coordinators.time_out(&mut world.brokers.logs);
         }
         world.run_ms(700);
-        match (&world.news()[..], matches!(ending, Ending::Commit | Ending::LostResponse)) {
+        match (
+            &world.news()[..],
+            matches!(ending, Ending::Commit | Ending::CommitAndPeek | Ending::LostResponse),
+        ) {
             ([Event::TransactionCommitted], true) => self.filled += count,
             ([Event::TransactionAborted { .. }], false) => {}
             (events, _) => panic!("{ending:?} ended with {events:?}"),

@@ -1,6 +1,6 @@
 //! The idempotent producer: batching, retries, failover and outcomes.
 
-use millrace_client::{Error, Options, Outcome, Partitioner, ProducerRecord};
+use millrace_client::{Error, ErrorClass, Options, Outcome, Partitioner, ProducerRecord};
 use protocol::{ApiKey, ErrorCode};
 
 use crate::mock::{Fault, World, options};
@@ -269,6 +269,7 @@ fn a_partition_can_stop_at_its_first_failed_record_until_it_is_resumed() {
     world.run_ms(500);
     assert_eq!(outcomes(&mut world), "N".repeat(7));
     assert_eq!(world.try_send(0, 8), Err(Error::EarlierRecordFailed));
+    assert_eq!(Error::EarlierRecordFailed.class(), ErrorClass::Repeat);
     world.send(1, 0..1);
     world.session.producer(0).resume(world.topic.partition(0)).unwrap();
     world.send(0, 1..3);
@@ -314,4 +315,23 @@ fn conditional_batches_are_pipelined_split_and_retried() {
     world.silent.clear();
     world.run_ms(500);
     assert_written_in_order(&mut world, 30);
+}
+
+#[test]
+fn a_conditional_batch_takes_no_more_records_in_a_new_epoch() {
+    let mut world = warm(options());
+    world.session.producer(0).expect_offset(world.topic.partition(0), 1).unwrap();
+    world.silent.insert(0);
+    world.send(0, 1..3);
+    let gap = ErrorCode::OutOfOrderSequenceNumber;
+    for code in [gap, gap, ErrorCode::NotEnoughReplicas] {
+        world.fault(ApiKey::Produce, Fault::Reject(code));
+    }
+    world.silent.clear();
+    world.run_ms(0);
+    for number in 3..5 {
+        world.send(0, number..number + 1);
+        world.run_ms(500);
+    }
+    assert_written_in_order(&mut world, 5);
 }

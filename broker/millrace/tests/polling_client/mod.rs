@@ -5,6 +5,7 @@ mod groups;
 mod nodes;
 mod records;
 mod steps;
+mod succession;
 mod transactions;
 
 #[cfg(all(not(simulation), not(feature = "glommio")))]

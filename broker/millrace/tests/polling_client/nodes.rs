@@ -16,7 +16,7 @@ use crate::node::cluster::{Cluster, NODES};
 use crate::security::oauth::{key_set, token};
 use crate::security::site::{Site, USERS, millrace, stdout};
 
-fn on_a_node(scenarios: &[fn(&Options)]) {
+pub fn on_a_node(scenarios: &[fn(&Options)]) {
     let dir = tempfile::tempdir().unwrap();
     let heartbeats = ["min.heartbeat", "heartbeat"];
     let [min, interval] = heartbeats.map(|key| format!("group.consumer.{key}.interval.ms=100"));

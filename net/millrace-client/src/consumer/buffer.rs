@@ -15,6 +15,9 @@ use super::cursor::{Cursor, Cursors, Fetching, Position};
 use super::frames::{Frames, Span};
 use crate::{ConsumerRecord, Error, Options, TopicPartition};
 
+/// Paused partitions may keep this many full fetch responses beyond the size of the buffer.
+const PARKED_FETCHES_MAX: usize = 16;
+
 pub(super) enum Item {
     /// Complete batches. Those that have been read are cut from the span.
     Batches(Span, AbortFilter),
@@ -31,6 +34,14 @@ struct Entry {
     interrupted: Option<Box<(Reading, Vec<u8>)>>,
 }
 
+impl Entry {
+    fn release(self, frames: &mut Frames) {
+        if let Item::Batches(span, _) = self.item {
+            frames.release(span);
+        }
+    }
+}
+
 /// The first entry's first batch, while it is being read.
 struct Reading {
     header: BatchHeader,
@@ -45,6 +56,7 @@ pub(super) struct Buffer {
     parked: BTreeMap<TopicPartition, Vec<Entry>>,
     pub frames: Frames,
     bytes_max: usize,
+    parked_bytes_max: usize,
     reading: Option<Reading>,
     decompressor: Decompressor,
     decompressed: Vec<u8>,
@@ -57,6 +69,7 @@ impl Buffer {
             parked: BTreeMap::new(),
             frames: Frames::default(),
             bytes_max: options.receive_buffer_bytes,
+            parked_bytes_max: options.fetch_bytes_max.saturating_mul(PARKED_FETCHES_MAX),
             reading: None,
             decompressor: Decompressor::new(options.decompressed_bytes_max),
             decompressed: Vec::new(),
@@ -115,16 +128,23 @@ impl Buffer {
         }
     }
 
-    /// Frees the parked entries that their cursors have discarded.
-    pub fn drop_discarded(&mut self, cursors: &Cursors) {
+    /// Frees the parked entries that their cursors have discarded, and those beyond the limit,
+    /// which are fetched again after a resume.
+    pub fn trim_parked(&mut self, cursors: &mut Cursors) {
+        self.drop_discarded(cursors);
+        while self.frames.held_bytes().saturating_sub(self.bytes_max) > self.parked_bytes_max
+            && let Some((partition, entries)) = self.parked.pop_last()
+        {
+            _ = cursors.discard(partition);
+            entries.into_iter().for_each(|entry| entry.release(&mut self.frames));
+        }
+    }
+
+    fn drop_discarded(&mut self, cursors: &Cursors) {
         self.parked.retain(|partition, entries| {
             let generation = cursors.all.get(partition).map(|it| it.generation);
             let count = entries.partition_point(|it| Some(it.generation) != generation);
-            for entry in entries.drain(..count) {
-                if let Item::Batches(span, _) = entry.item {
-                    self.frames.release(span);
-                }
-            }
+            entries.drain(..count).for_each(|entry| entry.release(&mut self.frames));
             !entries.is_empty()
         });
     }

@@ -97,6 +97,8 @@ pub(super) struct Cursor {
     pub generation: u64,
     /// Where reading starts while there is no position.
     start: Start,
+    /// Whether the application has chosen the start, and no transaction has taken a record since.
+    pub is_replaying: bool,
     pub position: Option<Position>,
     pub uncommitted: Option<Uncommitted>,
     /// The position after uncommitted records, which a commit stores while a seek has none yet.
@@ -130,8 +132,12 @@ impl Cursor {
         !self.is_paused && !self.is_revoked
     }
 
+    pub fn has_only_replayed(&self) -> bool {
+        self.is_replaying && self.uncommitted.is_none_or(|it| it.input_from.is_none())
+    }
+
     pub fn forget_replayed(&mut self) {
-        if self.uncommitted.is_none_or(|it| it.input_from.is_none()) {
+        if self.has_only_replayed() {
             (self.uncommitted, self.before_seek) = (None, None);
         }
     }
@@ -184,6 +190,7 @@ impl Cursors {
         let cursor = Cursor {
             generation: self.generation,
             start,
+            is_replaying: self.all.get(&partition).is_some_and(|it| it.is_replaying),
             position,
             uncommitted,
             before_seek: before_seek.filter(|_| position.is_none()),
@@ -204,13 +211,13 @@ impl Cursors {
         self.all.insert(partition, cursor);
     }
 
-    /// Removes a partition. It was only a reference if the application chose where to start, and
-    /// leaves it outside of a transaction.
+    /// Removes a partition. It was only a reference if the application is replaying it, and leaves
+    /// it outside of a transaction.
     pub fn unassign(&mut self, partition: TopicPartition) -> Result<(), Error> {
         self.progress.settle(&mut self.all);
         let is_in_transaction = self.progress.counters.is_in_transaction();
         let cursor = self.get(partition)?;
-        if !is_in_transaction && cursor.start != Start::Committed {
+        if !is_in_transaction {
             cursor.forget_replayed();
         }
         self.remove(partition);
@@ -237,7 +244,7 @@ impl Cursors {
             let Some(cursor) = self.all.get_mut(partition) else { continue };
             let is_complete = cursor.position.is_none_or(|it| it.offset <= committed.offset);
             cursor.uncommitted.take_if(|_| is_complete);
-            cursor.uncommitted.iter_mut().for_each(|rest| rest.from = *committed);
+            cursor.uncommitted.iter_mut().for_each(|rest| rest.advance(*committed));
         }
     }
 

@@ -124,11 +124,11 @@ impl Consumer<'_> {
         Some(end.saturating_sub(self.position(partition)?).max(0))
     }
 
-    /// Asks the partition's leader where the log ends, for [`has_reached_end`](Self::has_reached_end).
+    /// Asks the leader where the log ends, for [`has_reached_end`](Self::has_reached_end).
     ///
     /// Unlike the [lag](Self::lag), that end covers every record that was acknowledged before this
-    /// call. If this client is fencing a predecessor, the request waits for that. It also waits while
-    /// the partition is paused.
+    /// call. If this client is fencing a predecessor, the request waits for that. It also waits
+    /// while the partition is paused.
     ///
     /// # Errors
     /// [`Error::WrongState`] if the partition is not assigned.
@@ -171,6 +171,7 @@ impl Consumer<'_> {
         }
         self.receiver.follow_aborts();
         self.receiver.cursors.set(partition, self.cx.metadata.id(partition.topic), start);
+        self.receiver.cursors.get(partition)?.is_replaying = start != Start::Committed;
         self.receiver.has_work = true;
         Ok(())
     }

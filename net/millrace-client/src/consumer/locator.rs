@@ -1,4 +1,4 @@
-//! Turns a [`Start`] into an offset, with ListOffsets 6 to 9 or OffsetFetch 8, and finds fresh ends.
+//! Turns a [`Start`] into an offset (ListOffsets 6 to 9, OffsetFetch 8), and finds fresh ends.
 
 use bytes::BufMut;
 use protocol::ErrorCode as Code;
@@ -13,7 +13,7 @@ use crate::network::{Call, Lane, Response};
 use crate::wire::{Api, Parsed, ReadFields, WriteFields};
 use crate::{Error, Event, OffsetReset, Start, TopicPartition};
 
-/// With its timestamp.
+/// A partition, its leader, and the timestamp to look up.
 type Lookup = (Leader, TopicPartition, i64);
 
 const LATEST: i64 = -1;

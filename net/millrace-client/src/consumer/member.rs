@@ -3,9 +3,6 @@
 //! Every heartbeat has all fields, so a lost response needs no special case. The partitions that
 //! the member reports as its own are those with cursors. A revoked one keeps its cursor until the
 //! application has seen the event and the commits have ended, so no two members read it at once.
-//!
-//! A transactional client derives its member id from its transactional id. To the coordinator, its
-//! successor is the same member joining again, so no partition waits for a session to expire.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -16,9 +13,10 @@ use protocol::{ErrorCode as Code, Uuid};
 
 use super::commits::Commits;
 use super::cursor::Cursors;
+use super::succession::{Step, Succession, Verdict};
 use crate::context::Context;
 use crate::metadata::{Coordinator, Metadata};
-use crate::network::Call;
+use crate::network::{Call, ConnectionId};
 use crate::options::millis;
 use crate::wire::{Api, Parsed, ReadFields, WriteFields};
 use crate::{Error, Event, Options, Start, Topic, TopicPartition};
@@ -26,7 +24,7 @@ use crate::{Error, Event, Options, Start, Topic, TopicPartition};
 const JOIN_EPOCH: i32 = 0;
 const LEAVE_EPOCH: i32 = -1;
 /// Sent instead by a static member, which keeps its assignment.
-const STATIC_LEAVE_EPOCH: i32 = -2;
+pub(super) const STATIC_LEAVE_EPOCH: i32 = -2;
 /// The pause after a rejection.
 const REJECTED_BACKOFF: Duration = Duration::from_secs(1);
 
@@ -45,8 +43,8 @@ impl Membership {
 
 pub(super) struct Member {
     pub membership: Membership,
-    /// The random id, while the member has the one that it shares with its successor.
-    own_id: Option<String>,
+    /// Set for a transactional client, until its producer fails.
+    succession: Option<Succession>,
     /// Empty while the member is leaving, and afterwards.
     pub topics: Vec<Topic>,
     /// Whether the coordinator may know the member.
@@ -71,25 +69,16 @@ pub(super) struct Member {
     retry_at: Duration,
 }
 
-/// FNV-1a, because a successor may be built with another release or compiler.
-fn shared_id(options: &Options) -> Option<u128> {
-    const BASIS: u128 = 0x6c62_272e_07bb_0142_62b8_2175_6295_c58d;
-    const PRIME: u128 = (1 << 88) + 0x13b;
-    let instance = options.group_instance_id.iter().flat_map(|id| id.bytes());
-    let bytes = options.transactional_id.as_ref()?.bytes().chain([0xff]).chain(instance);
-    Some(bytes.fold(BASIS, |hash, byte| (hash ^ u128::from(byte)).wrapping_mul(PRIME)))
-}
-
 impl Member {
     pub fn new(seed: u128, options: &Options) -> Member {
-        let (shared, text) = (shared_id(options), |id| Uuid::from_u128(id).to_string());
+        let (id, instance_id) =
+            (Uuid::from_u128(seed).to_string(), options.group_instance_id.clone());
+        let mut membership = Membership { id, epoch: JOIN_EPOCH, instance_id };
+        let succession = options.transactional_id.as_deref().map(Succession::new);
+        succession.iter().for_each(|it| it.mark(&mut membership));
         Member {
-            membership: Membership {
-                id: text(shared.unwrap_or(seed)),
-                epoch: JOIN_EPOCH,
-                instance_id: options.group_instance_id.clone(),
-            },
-            own_id: shared.map(|_| text(seed)),
+            membership,
+            succession,
             topics: Vec::new(),
             has_joined: false,
             target: None,
@@ -161,7 +150,7 @@ impl Member {
         if self.pending.is_some() {
             return coordinator.watch(cx);
         }
-        // Only now, or the response could renew the epoch for a partition that was not reported.
+        // This waits for the response, which could renew the epoch for an unreported partition.
         self.reconcile(cx, cursors);
         let is_due = match self.is_leaving() {
             true => !is_committing || self.doubts_epoch,
@@ -174,7 +163,10 @@ impl Member {
             && cx.clock.has_reached(self.retry_at)
             && let Some(connection) = coordinator.connection(cx)
         {
-            if let Err(error) = cx.network.versions_of(connection).require(Api::HEARTBEAT) {
+            let step = self.succession.as_ref().and_then(|it| it.step.as_ref());
+            let api = step.map_or(Api::HEARTBEAT, Step::api);
+            if let Err(error) = cx.network.versions_of(connection).require(api) {
+                self.succession.iter_mut().for_each(|it| it.step = None);
                 return self.on_rejected(cx, error);
             }
             let epoch = if self.is_leaving() && !is_committing {
@@ -182,14 +174,35 @@ impl Member {
             } else {
                 self.membership.epoch
             };
-            let timeout_ms = millis(cx.options.rebalance_timeout);
-            cx.send(connection, Call::Heartbeat, Api::HEARTBEAT, |out, metadata| {
-                out.text(coordinator.key());
-                self.write_heartbeat(out, epoch, timeout_ms, cursors, metadata);
-            });
+            self.send(cx, connection, coordinator.key(), epoch, cursors);
             (self.pending, self.has_joined, self.has_news) = (Some(epoch), true, false);
             (self.doubts_epoch, self.sent_at) = (false, cx.clock.now());
         }
+    }
+
+    fn send(
+        &mut self,
+        cx: &mut Context,
+        to: ConnectionId,
+        group: &str,
+        epoch: i32,
+        cursors: &Cursors,
+    ) {
+        if let Some(succession) = &mut self.succession {
+            succession.step.take_if(|_| self.topics.is_empty());
+            if succession.send(cx, to, group, &self.membership) {
+                return;
+            }
+        } else if !self.has_joined {
+            self.membership.instance_id.clone_from(&cx.options.group_instance_id);
+        }
+        let keeps_assignment = epoch == LEAVE_EPOCH && cx.options.group_instance_id.is_some();
+        let epoch = if keeps_assignment { STATIC_LEAVE_EPOCH } else { epoch };
+        let timeout_ms = millis(cx.options.rebalance_timeout);
+        cx.send(to, Call::Heartbeat, Api::HEARTBEAT, |out, metadata| {
+            out.text(group);
+            self.write_heartbeat(out, epoch, timeout_ms, cursors, metadata);
+        });
     }
 
     fn write_heartbeat(
@@ -201,15 +214,13 @@ impl Member {
         metadata: &Metadata,
     ) {
         out.text(&self.membership.id);
-        let instance_id = self.membership.instance_id.as_deref();
-        let keeps_assignment = epoch == LEAVE_EPOCH && instance_id.is_some();
-        out.put_i32(if keeps_assignment { STATIC_LEAVE_EPOCH } else { epoch });
-        out.nullable_text(instance_id);
+        out.put_i32(epoch);
+        out.nullable_text(self.membership.instance_id.as_deref());
         out.nullable_text(None); // rack_id
         out.put_i32(timeout_ms);
         match self.topics.len() {
             // Null keeps the subscription, and so the partitions, until the commits have ended.
-            0 if epoch != LEAVE_EPOCH => out.put_u8(0),
+            0 if epoch >= JOIN_EPOCH => out.put_u8(0),
             count => out.count(count),
         }
         self.topics.iter().for_each(|topic| out.text(metadata.name(*topic)));
@@ -288,23 +299,26 @@ impl Member {
         has_expired
     }
 
-    /// Ends the subscription without leaving the group, which would remove the successor. Returns
-    /// whether there was one.
-    pub fn yield_to_successor(
+    /// A failed producer replaces nobody, and a fenced one ends its subscription. Returns whether
+    /// this call has ended it.
+    pub fn on_producer_failed(
         &mut self,
         cx: &mut Context,
         coordinator: &Coordinator,
         cursors: &mut Cursors,
+        is_fenced: bool,
     ) -> bool {
-        let Some(own_id) = self.own_id.take() else { return false };
-        self.membership.id = own_id;
-        let was_active = self.is_active();
-        if was_active {
+        let Some(succession) = self.succession.take() else { return false };
+        let (ends, has_joined) = (is_fenced && self.is_active(), self.has_joined);
+        if ends || succession.step.is_some() {
             coordinator.disconnect(cx);
+        }
+        if ends {
             self.topics.clear();
             self.on_removed(cx, cursors);
+            self.has_joined = has_joined;
         }
-        was_active
+        ends
     }
 
     /// Returns the error if the group has removed the member.
@@ -315,6 +329,19 @@ impl Member {
         cursors: &mut Cursors,
         body: &mut Reader<'_>,
     ) -> Parsed<Option<Error>> {
+        if let Some(succession) = &mut self.succession
+            && let Some(verdict) = succession.on_response(coordinator, &self.membership, body)?
+        {
+            (self.pending, self.has_news) = (None, true);
+            match verdict {
+                Verdict::Continue => {}
+                Verdict::Retry => self.on_lost(cx),
+                Verdict::Rejected => {
+                    self.on_rejected(cx, Error::broker(Code::UnreleasedInstanceId))
+                }
+            }
+            return Ok(None);
+        }
         let (code, message) = (body.code()?, body.nullable_string(true)?);
         let (_member_id, epoch, interval_ms) =
             (body.nullable_string(true)?, body.i32()?, body.i32()?);
@@ -329,7 +356,12 @@ impl Member {
         match code.known() {
             code if coordinator.should_retry(code) => self.on_lost(cx),
             _ if has_left => self.restart(),
+            Code::UnreleasedInstanceId if self.succession.is_some() => {
+                self.succession.iter_mut().for_each(|it| it.step = Some(Step::FindHolder));
+                self.has_news = true;
+            }
             Code::None => {
+                self.succession.iter_mut().for_each(|it| it.may_replace = false);
                 (self.membership.epoch, self.rejection) = (epoch, None);
                 let interval = Duration::from_millis(interval_ms.max(0) as u64);
                 self.heartbeat_at = cx.clock.after(interval.max(cx.options.retry_backoff));

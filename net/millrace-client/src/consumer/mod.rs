@@ -15,6 +15,7 @@ mod progress;
 mod receiver;
 mod record;
 mod recreation;
+mod succession;
 
 pub use cursor::Start;
 pub use handle::Consumer;

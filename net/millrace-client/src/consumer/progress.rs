@@ -29,6 +29,18 @@ pub(super) struct Uncommitted {
     /// Bounds of their numbers among all records of the consumer.
     first: u64,
     last: u64,
+    /// The number of the last record that was taken inside a transaction.
+    last_input: u64,
+}
+
+impl Uncommitted {
+    /// Leaves out the records before a committed position.
+    pub fn advance(&mut self, committed: Position) {
+        self.from = committed;
+        if self.input_from.is_some_and(|it| it.offset < committed.offset) {
+            self.input_from = Some(committed);
+        }
+    }
 }
 
 #[derive(Debug, Default)]
@@ -39,6 +51,8 @@ pub(super) struct Progress {
     /// The offsets that a transaction may still commit, oldest first.
     outstanding: Vec<GroupOffsets>,
     has_lost_input: bool,
+    /// Whether a partition has left with records that are input only to a manual transaction.
+    has_lost_replay: bool,
 }
 
 impl Progress {
@@ -51,24 +65,26 @@ impl Progress {
             input_from: None,
             first: number,
             last: 0,
+            last_input: 0,
         });
         all.last = number;
         if from.offset < all.from.offset {
             all.from = from;
         }
-        if all.input_from.is_none_or(|it| from.offset < it.offset)
-            && self.counters.is_in_transaction()
-        {
-            all.input_from = Some(from);
+        if self.counters.is_in_transaction() {
+            (all.last_input, cursor.is_replaying) = (number, false);
+            if all.input_from.is_none_or(|it| from.offset < it.offset) {
+                all.input_from = Some(from);
+            }
         }
     }
 
-    /// The next transaction takes all its input itself, so records from outside were only replayed.
+    /// The next transaction takes its input itself, so no replay has read ahead for it.
     pub fn forget_replayed(&mut self, cursors: &mut BTreeMap<TopicPartition, Cursor>) {
         self.settle(cursors);
         if self.outstanding.is_empty() {
             cursors.values_mut().for_each(Cursor::forget_replayed);
-            self.has_lost_input = false;
+            self.has_lost_replay = false;
         }
     }
 
@@ -85,7 +101,7 @@ impl Progress {
     }
 
     fn invalidate_unsent(&self) {
-        let kept = if self.has_lost_input { 0 } else { UNSENT_MAX };
+        let kept = if self.has_lost_input || self.has_lost_replay { 0 } else { UNSENT_MAX };
         let older = self.outstanding.iter().rev().skip(kept);
         older.for_each(|it| it.advance(Stage::Taken, Stage::Invalid));
     }
@@ -103,7 +119,8 @@ impl Progress {
                 if let Some(rest) =
                     uncommitted.as_mut().filter(|it| it.first <= offsets.last_record())
                 {
-                    rest.from = *position;
+                    rest.input_from.take_if(|_| rest.last_input <= offsets.last_record());
+                    rest.advance(*position);
                 }
             }
             false
@@ -127,10 +144,12 @@ impl Progress {
     /// The consumer can no longer commit the records that were taken from the partition. If a
     /// transaction has their offset already, the group's coordinator accepts or fences that.
     pub fn abandon(&mut self, partition: TopicPartition, cursor: &mut Cursor) {
+        let is_replay = cursor.has_only_replayed();
         let Some(Uncommitted { last, .. }) = cursor.uncommitted.take() else { return };
         let is_sent = |it: &GroupOffsets| !it.is_at(Stage::Taken) && !it.is_at(Stage::Invalid);
         if !self.including(partition).any(|it| it.last_record() >= last && is_sent(it)) {
-            self.has_lost_input = true;
+            self.has_lost_input |= !is_replay;
+            self.has_lost_replay |= is_replay;
             self.invalidate_unsent();
         }
     }
@@ -144,6 +163,6 @@ impl Progress {
 
     pub fn on_rewound(&mut self) {
         self.outstanding.clear();
-        self.has_lost_input = false;
+        (self.has_lost_input, self.has_lost_replay) = (false, false);
     }
 }

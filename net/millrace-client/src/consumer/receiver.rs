@@ -159,8 +159,13 @@ impl Receiver {
         self.is_standby = fencing == Fencing::Standby;
         self.follow_topics(cx);
         if let Some(group) = &mut self.group {
-            if fencing == Fencing::Fenced
-                && group.member.yield_to_successor(cx, &group.coordinator, &mut self.cursors)
+            if let Fencing::Failed { is_fenced } = fencing
+                && group.member.on_producer_failed(
+                    cx,
+                    &group.coordinator,
+                    &mut self.cursors,
+                    is_fenced,
+                )
             {
                 group.commits.fail_all(cx, &Error::broker(protocol::ErrorCode::ProducerFenced));
             }
@@ -180,7 +185,7 @@ impl Receiver {
             }
             let has_commits = has_transactional_offsets || !commits.is_idle();
             // Until then, the predecessor is the member, and may move the committed offsets.
-            if fencing.has_ended() {
+            if !fencing.is_outstanding() {
                 member.run(cx, coordinator, &mut self.cursors, has_commits);
                 locator::fetch_committed(cx, &mut self.cursors, coordinator, commits);
             } else if self.is_standby {
@@ -211,7 +216,7 @@ impl Receiver {
         if self.can_fetch {
             return;
         }
-        self.buffer.drop_discarded(&self.cursors);
+        self.buffer.trim_parked(&mut self.cursors);
         self.fetcher.run(cx, &mut self.cursors, &mut self.buffer);
         self.awaits_room = self.buffer.is_full();
     }

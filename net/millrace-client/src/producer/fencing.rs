@@ -1,18 +1,21 @@
-//! How a producer stands to the others with its transactional id.
+//! Whether a producer has fenced the other producers with its transactional id.
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Fencing {
-    /// It leaves the current one alone.
+    /// The producer fences nobody until it takes over.
     Standby,
-    /// An earlier one may still commit.
+    /// An earlier producer may still commit.
     Pending,
     Done,
-    /// A later one has taken over.
-    Fenced,
+    /// The producer has stopped for good. It `is_fenced` if a later producer has taken over.
+    Failed {
+        is_fenced: bool,
+    },
 }
 
 impl Fencing {
-    pub fn has_ended(self) -> bool {
-        matches!(self, Fencing::Done | Fencing::Fenced)
+    /// Whether the producer has yet to fence its predecessor.
+    pub fn is_outstanding(self) -> bool {
+        matches!(self, Fencing::Standby | Fencing::Pending)
     }
 }

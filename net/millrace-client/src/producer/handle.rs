@@ -162,7 +162,7 @@ impl Producer<'_> {
     /// the partition's later records fail too, until you call this again.
     ///
     /// # Errors
-    /// [`Error::WrongState`] for a transactional producer, and until the partition's earlier records
+    /// [`Error::WrongState`] for a transactional producer, and until the partition's records
     /// have their outcomes; [`Error::Invalid`] for the offset or the partition; an error of
     /// [`Cluster::partition_count`](crate::Cluster::partition_count).
     pub fn expect_offset(&mut self, partition: TopicPartition, offset: i64) -> Result<(), Error> {
@@ -275,8 +275,8 @@ impl Producer<'_> {
     /// The first step of [`transact`](Self::transact): opens a transaction if the previous one has
     /// ended and the consumer has a record, and returns whether it did.
     ///
-    /// Its input begins with that record. No abort returns to records that were taken outside of
-    /// transactions before it, such as those of a replay.
+    /// No abort returns to a replay before it: the records that were taken after a seek, or an
+    /// assignment other than [`Start::Committed`](crate::Start), and before any transaction's.
     ///
     /// # Errors
     /// Once, the [hopeless](crate::ErrorClass::Hopeless) cause that has turned the previous commit

@@ -4,9 +4,9 @@
 //! - A batch keeps its sequence in every retry, at any leader. Retries begin at the first batch,
 //!   once no attempt is pending.
 //! - A batch that fails may leave a gap in the sequences. The partition then begins a new epoch,
-//!   which fences attempts that are still on their way: at once, or if later batches have sequences,
-//!   when the broker rejects those. Only batches that are certainly not written get new sequences;
-//!   the others end as unknown.
+//!   which fences attempts that are still on their way: at once, or if later batches have
+//!   sequences, when the broker rejects those. Only batches that are certainly not written get new
+//!   sequences; the others end as unknown.
 //! - A batch that is too large is halved, once no attempt is pending. Its records keep their
 //!   sequence numbers, which a broker accepts only once, so this is safe even if an earlier attempt
 //!   wrote them. It can push batches that have sequences out of the window.
@@ -65,7 +65,9 @@ impl Queue {
     /// The batch that takes records.
     #[inline]
     pub fn open_batch(&mut self) -> Option<&mut Batch> {
-        self.batches.back_mut().filter(|batch| batch.numbering.is_none() && batch.outcome.is_none())
+        self.batches.back_mut().filter(|batch| {
+            batch.numbering.is_none() && batch.expected_offset.is_none() && batch.outcome.is_none()
+        })
     }
 
     /// Starts the delivery timeout of new batches.

@@ -128,8 +128,9 @@ impl Transactions {
 
     pub fn fencing(&self) -> Fencing {
         match (self.phase, self.failure.as_ref().map(Error::class)) {
-            (Phase::Failed, Some(ErrorClass::Fenced)) => Fencing::Fenced,
-            (Phase::Failed, _) => Fencing::Done,
+            (Phase::Failed, class) => {
+                Fencing::Failed { is_fenced: class == Some(ErrorClass::Fenced) }
+            }
             (Phase::Standby { .. }, _) => Fencing::Standby,
             _ if self.producer.is_none() => Fencing::Pending,
             _ => Fencing::Done,

@@ -255,6 +255,9 @@ impl PollingClient {
                 // The nodes that the client reaches may lag behind the topic's creation.
                 Event::TopicUnavailable { error, .. }
                     if code_of(&error) == Some(ErrorCode::UnknownTopicOrPartition) => {}
+                // Another instance of the processor is the member.
+                Event::GroupFailed { error, .. }
+                    if code_of(&error) == Some(ErrorCode::UnreleasedInstanceId) => {}
                 notice @ (Event::ConnectionFailed { .. }
                 | Event::PositionReset { .. }
                 | Event::GroupFailed { .. }) => self.fail(format!("{notice:?}")),
