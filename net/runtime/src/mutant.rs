@@ -42,6 +42,7 @@ mutants! {
     CommitBeforeDurable = "commit-before-durable",
     CommittedWithoutMajority = "committed-without-majority",
     CompleteBeforeMarkers = "complete-before-markers",
+    ConditionIgnoresUncommitted = "condition-ignores-uncommitted",
     CopiedTransactionsStayOpen = "copied-transactions-stay-open",
     CopyForgetsAborts = "copy-forgets-aborts",
     CopyForgetsProducers = "copy-forgets-producers",

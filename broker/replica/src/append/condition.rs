@@ -3,11 +3,13 @@
 //! Pure; no await separates the check from the append. Source: KAFKA-2260.
 //!
 //! An offset alone cannot protect a pipeline, because a rival may write as many records as a batch
-//! that has failed. That batch leaves a gap in its producer's sequences, which stops the later ones.
+//! that has failed. That batch leaves a gap in its producer's sequences, which stops the later
+//! batches. A writer without a producer id must therefore not pipeline.
 
 use config::ConditionalAppend;
 use partition::{PartitionState, SequenceError};
 use record::BatchHeader;
+use runtime::Mutant;
 
 use crate::acks::append_error::AppendError;
 
@@ -38,6 +40,11 @@ pub(crate) fn check_condition(
     // Uncommitted batches count: if they are lost, so is every batch after them.
     match state.log_end_offset() {
         log_end_offset if log_end_offset == expected_offset => Ok(()),
+        _ if Mutant::ConditionIgnoresUncommitted.is_on()
+            && state.high_watermark() == expected_offset =>
+        {
+            Ok(())
+        }
         log_end_offset => Err(AppendError::ConditionFailed { log_end_offset }),
     }
 }

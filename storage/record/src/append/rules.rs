@@ -29,7 +29,8 @@ pub struct AppendRules {
     pub now_ms: i64,
     /// `cleanup.policy` contains `compact`: records without a key are rejected.
     pub compacted: bool,
-    /// The base offset may hold a [condition](crate::layout::expected_offset), which the caller checks.
+    /// The base offset may hold a [condition](crate::layout::expected_offset), which the caller
+    /// checks.
     pub allows_condition: bool,
     /// `max.message.bytes`, for the batch as sent and as rewritten.
     pub batch_bytes_max: usize,

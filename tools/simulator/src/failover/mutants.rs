@@ -6,6 +6,7 @@ use std::panic::UnwindSafe;
 
 /// Each is passed to [`assert_caught`].
 pub const CAUGHT: &[Mutant] = &[
+    Mutant::ConditionIgnoresUncommitted,
     Mutant::ExtentBeforeDriveCheckpoint,
     Mutant::LargeBatchIndexedLate,
     Mutant::NewSegmentNameNotSynced,

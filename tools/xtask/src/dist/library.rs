@@ -92,7 +92,8 @@ impl Library {
         step::must(step::command("ar").arg("rcsD").arg(self.dir.join(ARCHIVE)).arg(&object))
     }
 
-    /// Adds the libraries, the header, the files for build tools, Java and the examples below `prefix`.
+    /// Adds the libraries, the header, the files for build tools, Java and the examples below
+    /// `prefix`.
     pub fn stage(&self, contents: &Contents, prefix: &str) -> Result<()> {
         for name in [SONAME, ARCHIVE] {
             contents.copy(&self.dir.join(name), &format!("{prefix}/lib/{name}"))?;

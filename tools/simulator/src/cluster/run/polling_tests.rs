@@ -5,14 +5,16 @@ use crate::cluster::client::Client;
 use crate::cluster::partition_view::PartitionView;
 use crate::cluster::plan::{CLIENT_PORT, Topic};
 use crate::cluster::{Cluster, Features, stored};
+use crate::failover::mutants::assert_caught;
 use crate::session_driver::SessionDriver;
 use crate::shared::topic_name;
 use millrace_client::{Options, Outcome, ProducerRecord, Start, TopicPartition};
 use protocol::ErrorCode;
 use protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use protocol::messages::{BrokerId, FetchRequest};
+use runtime::Mutant;
 use runtime::sim::World;
-use runtime::time::{Instant, timeout, wall_clock_ms};
+use runtime::time::{Instant, sleep, timeout, wall_clock_ms};
 use std::net::SocketAddr;
 use std::rc::Rc;
 use std::time::Duration;
@@ -150,6 +152,103 @@ async fn fetch_ahead_of_a_follower(cluster: Rc<Cluster>) {
     }
 }
 
+/// Appends conditionally. Each record holds its id and that of the record which must precede it.
+struct Rival {
+    application: Application,
+    log: Vec<u64>,
+    /// Its latest record, until one fails.
+    last_sent: Option<u64>,
+    outcomes: Vec<(u64, Outcome)>,
+}
+
+impl Rival {
+    fn send(&mut self, id: u64) {
+        let partition = self.application.partition;
+        let mut producer = self.application.driver.session.producer(wall_clock_ms());
+        if self.last_sent.is_none()
+            && producer.expect_offset(partition, self.log.len() as i64).is_ok()
+        {
+            self.last_sent = Some(self.log.last().copied().unwrap_or(0));
+        }
+        let Some(previous) = self.last_sent else { return };
+        let value = [id, previous].map(u64::to_be_bytes);
+        let record = ProducerRecord::to(partition.topic).partition(0).value(value.as_flattened());
+        self.last_sent = producer.send(record.token(id)).ok().map(|_| id);
+    }
+
+    /// Returns whether every record has its outcome.
+    async fn poll(&mut self, wait: Duration) -> bool {
+        self.application.driver.wait(Instant::now() + wait).await;
+        let (mut producer, mut consumer) = self.application.driver.session.split(0);
+        self.outcomes.extend(
+            std::iter::from_fn(|| producer.next_delivery()).map(|it| (it.token, it.outcome)),
+        );
+        while let Some(record) = consumer.next_record().unwrap() {
+            let value = record.value.unwrap();
+            let [id, previous] =
+                [0, 8].map(|at| u64::from_be_bytes(value[at..at + 8].try_into().unwrap()));
+            assert_eq!(previous, self.log.last().copied().unwrap_or(0), "a condition is broken");
+            self.log.push(id);
+        }
+        producer.is_idle()
+    }
+}
+
+/// Two writers race while leaders freeze and lose their power.
+async fn race_conditional_writers(cluster: Rc<Cluster>) {
+    (0..cluster.nodes.len()).for_each(|index| cluster.start(index));
+    let (mut client, at) = (Client::new(&cluster), ("t".to_owned(), 0));
+    let configs = vec![("millrace.conditional.append", "required".to_owned())];
+    let topic = Topic { partitions: 1, replication: 3 };
+    // The config is rejected until the format version is finalized.
+    while client.create_configured(&at.0, topic, configs.clone()).await.is_err() {
+        sleep(100 * POLL_INTERVAL).await;
+    }
+    let (mut rivals, mut ids) = (Vec::new(), 1..);
+    for _ in 0..2 {
+        let application = Application::connect(&cluster, &at.0).await;
+        rivals.push(Rival { application, log: Vec::new(), last_sent: None, outcomes: Vec::new() });
+    }
+    let mut race = async |rivals: &mut [Rival]| {
+        let goal = rivals[0].log.len() + 50;
+        while rivals[0].log.len() < goal {
+            let rival = &mut rivals[cluster.below(2) as usize];
+            if cluster.below(3) == 0 {
+                rival.send(ids.next().unwrap());
+            }
+            rival.poll(Duration::from_micros(1 + cluster.below(4_000))).await;
+        }
+    };
+    for is_power_cut in [true, false, true, false] {
+        let leader = PartitionView::from_leader(&mut client, &at).await.leader.unwrap();
+        race(&mut rivals).await;
+        let node = &cluster.nodes[leader];
+        if is_power_cut {
+            node.power_cut()
+        } else {
+            node.pause()
+        }
+        race(&mut rivals).await;
+        if is_power_cut { cluster.start(leader) } else { node.resume() }
+    }
+    for rival in &mut rivals {
+        while !rival.poll(POLL_INTERVAL).await {}
+        let partition = rival.application.partition;
+        rival.application.driver.session.consumer().request_end(partition).unwrap();
+        while !rival.application.driver.session.consumer().has_reached_end(partition).unwrap() {
+            rival.poll(POLL_INTERVAL).await;
+        }
+        for (id, outcome) in &rival.outcomes {
+            let found = rival.log.iter().position(|it| it == id).map(|it| it as i64);
+            match outcome {
+                Outcome::Written { offset, .. } => assert_eq!(found, *offset),
+                Outcome::NotWritten(_) => assert_eq!(found, None),
+                Outcome::Unknown(_) => {}
+            }
+        }
+    }
+}
+
 fn assert_ends<F: Future<Output = ()> + 'static>(scenario: fn(Rc<Cluster>) -> F) {
     for seed in 1..6 {
         let world = World::with_seed(seed);
@@ -170,4 +269,11 @@ fn a_polling_client_follows_the_failover_of_a_silent_leader_without_duplicates()
 #[test]
 fn a_lagging_follower_neither_resets_nor_truncates_a_consumer_that_is_ahead_of_it() {
     assert_ends(fetch_ahead_of_a_follower);
+}
+
+#[test]
+fn conditional_writers_race_through_elections_and_power_cuts() {
+    let scenario = || assert_ends(race_conditional_writers);
+    scenario();
+    assert_caught(Mutant::ConditionIgnoresUncommitted, "a condition is broken", scenario);
 }
