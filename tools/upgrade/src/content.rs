@@ -39,6 +39,10 @@ pub fn write(deployment: &mut Deployment, has_checkpoints: bool) -> Result<i16> 
     }
     deployment.start(if has_checkpoints { FREQUENT_CHECKPOINTS } else { NO_CHECKPOINTS })?;
     second_round(&requests)?;
+    if version >= 14 {
+        requests.set_config(TOPIC, EVENTS, "millrace.conditional.append", "allowed")?;
+        requests.set_config(TOPIC, TRIMMED.0, "millrace.conditional.append", "required")?;
+    }
     Ok(version)
 }
 
