@@ -4,7 +4,11 @@
 //! They work on indexes instead of names, and all are sticky: an input that is already balanced is
 //! returned unchanged. A previous assignment may be stale or name a partition twice.
 
+#[cfg(test)]
+mod churn_tests;
+mod nested_bins;
 mod range;
+mod remainders;
 mod simple;
 mod spec;
 mod spread;

@@ -2,6 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use super::spread::{Bins, Item};
+
 /// A topic's index in [`Spec::partitions`], and a partition number.
 pub(crate) type Partition = (usize, i32);
 
@@ -32,6 +34,21 @@ pub(super) struct Pool {
     pub(super) members: Vec<usize>,
     /// The previous assignment, as positions in `members` and in `partitions`.
     pub(super) previous: Vec<(usize, usize)>,
+}
+
+impl Pool {
+    /// Gives each partition to one member, so that each topic and the total are spread evenly.
+    pub(super) fn spread(&self, assigned: &mut [Vec<Partition>]) {
+        let mut items = vec![Item::default(); self.partitions.len()];
+        for (member, position) in &self.previous {
+            items[*position].owner.get_or_insert(*member);
+        }
+        let topics = self.partitions.chunk_by(|one, next| one.0 == next.0);
+        let owners = Bins::equal(self.members.len()).spread(&items, topics.map(<[_]>::len));
+        for (partition, owner) in self.partitions.iter().zip(owners) {
+            assigned[self.members[owner]].push(*partition);
+        }
+    }
 }
 
 impl Spec {

@@ -1,16 +1,22 @@
 //! The `sticky` task assignor of streams groups (KIP-1071).
 //!
-//! Active tasks are balanced over members. A task stays where it was active, else goes where it had
-//! a standby, because the state is there. The replicas of one task are on different processes, so a
-//! task has fewer standbys than configured if there are too few processes.
+//! The active tasks of each subtopology, the stateful tasks and all tasks are each balanced over
+//! processes and members. A task stays where it was active, else goes where it had a standby,
+//! because the state is there. The replicas of one task are on different processes, so a task has
+//! fewer standbys than configured if there are too few processes.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeSet, BinaryHeap};
+
+use super::nested_bins::NestedBins;
+use super::spread::Item;
 
 /// The tasks and members of a group. A task is an index into `is_stateful`.
 #[derive(Clone, Debug)]
 pub(crate) struct TaskSpec {
     pub(crate) is_stateful: Vec<bool>,
+    /// The subtopology of each task, in ascending order.
+    pub(crate) subtopologies: Vec<usize>,
     pub(crate) standby_replicas: usize,
     pub(crate) members: Vec<TaskMember>,
 }
@@ -59,54 +65,28 @@ struct Assignor<'a> {
 }
 
 impl Assignor<'_> {
-    /// The number of active tasks of each member. The remainder is spread over the processes in
-    /// proportion to their members, and otherwise stays with the members that have the most.
-    fn quotas(&self) -> Vec<usize> {
-        let (tasks, members) = (self.replicas.len(), self.tasks.len());
-        let held = |member: usize| Reverse(self.spec.members[member].previous.active.len());
-        let mut order = Vec::with_capacity(members);
-        for process in &self.processes {
-            let mut ranked = process.clone();
-            ranked.sort_by_key(|member| held(*member));
-            let key = |(rank, member)| (share(rank, process.len()), held(member), member);
-            order.extend(ranked.into_iter().enumerate().map(key));
-        }
-        order.sort_unstable();
-        let mut quotas = vec![tasks / members; members];
-        for (_, _, member) in &order[..tasks % members] {
-            quotas[*member] += 1;
-        }
-        quotas
-    }
-
     fn assign_active(&mut self) {
-        let (spec, quotas) = (self.spec, self.quotas());
-        for was_active in [true, false] {
-            for (member, TaskMember { previous, .. }) in spec.members.iter().enumerate() {
-                let mut tasks =
-                    if was_active { &previous.active } else { &previous.standby }.clone();
-                // A member over its quota keeps its stateful tasks, which are costly to move.
-                tasks.sort_by_key(|task| !spec.is_stateful[*task]);
-                for task in tasks {
-                    let has_room = self.tasks[member].active.len() < quotas[member];
-                    if has_room && self.replicas[task].is_empty() {
-                        self.add(task, member);
-                    }
-                }
+        let spec = self.spec;
+        let mut history = vec![Item::default(); spec.is_stateful.len()];
+        for (member, TaskMember { previous, .. }) in spec.members.iter().enumerate() {
+            for task in &previous.active {
+                history[*task].owner.get_or_insert(member);
             }
+            previous.standby.iter().for_each(|task| history[*task].standbys.push(member));
         }
-        let mut rest: Vec<usize> =
-            (0..self.replicas.len()).filter(|task| self.replicas[*task].is_empty()).collect();
-        rest.sort_by_key(|task| !spec.is_stateful[*task]);
-        let mut receivers: BinaryHeap<_> =
-            (0..quotas.len()).map(|member| Reverse((self.load(member), member))).collect();
-        for task in rest {
-            let mut least = std::iter::from_fn(|| receivers.pop()).map(|Reverse(entry)| entry);
-            let has_room = |(load, member): &(usize, usize)| *load < quotas[*member];
-            let (load, member) = least.find(has_room).expect("the quotas cover all tasks");
-            self.add(task, member);
-            receivers.push(Reverse((load + 1, member)));
+        // Stateless tasks are cheap to move, so they come last and even out the total.
+        let (stateful, stateless): (Vec<_>, Vec<_>) =
+            (0..history.len()).partition(|task| spec.is_stateful[*task]);
+        let (mut members, mut owners) = (NestedBins::new(&self.processes), Vec::new());
+        for tasks in [stateful, stateless] {
+            let items =
+                Vec::from_iter(tasks.iter().map(|task| std::mem::take(&mut history[*task])));
+            let rows =
+                tasks.chunk_by(|one, next| spec.subtopologies[*one] == spec.subtopologies[*next]);
+            let lengths = Vec::from_iter(rows.map(<[_]>::len));
+            owners.extend(tasks.into_iter().zip(members.spread(&items, &lengths)));
         }
+        owners.into_iter().for_each(|(task, member)| self.add(task, member));
     }
 
     fn assign_standbys(&mut self) {

@@ -57,7 +57,8 @@ fn task_spec() -> impl Strategy<Value = TaskSpec> {
                 previous: Tasks { active, standby },
             };
             let members = members.into_iter().map(member).collect();
-            TaskSpec { is_stateful, standby_replicas, members }
+            let subtopologies = (0..TASKS).map(|task| task / 5).collect();
+            TaskSpec { is_stateful, subtopologies, standby_replicas, members }
         },
     )
 }
@@ -105,7 +106,9 @@ proptest! {
 
     #[test]
     fn partitions_move_only_to_a_new_member(spec in spec(1)) {
-        for assignor in [uniform, range] {
+        // With several topics, `uniform` may need a move between old members to spread each.
+        let one_topic = Spec { subscriptions: vec![vec![0]], ..spec.clone() };
+        for (assignor, spec) in [uniform, range].into_iter().zip([one_topic, spec]) {
             let first = assignor(&spec);
             let mut grown = with_previous(&spec, &first);
             grown.members.push(MemberSpec { subscription: 0, previous: Vec::new() });
@@ -155,7 +158,12 @@ fn the_task_of_a_departed_member_goes_to_its_standby() {
     let member =
         |process, active, standby| TaskMember { process, previous: Tasks { active, standby } };
     let members = vec![member(0, vec![0], vec![1]), member(1, vec![1], vec![2])];
-    let spec = TaskSpec { is_stateful: vec![true; 4], standby_replicas: 1, members };
+    let spec = TaskSpec {
+        is_stateful: vec![true; 4],
+        subtopologies: vec![0; 4],
+        standby_replicas: 1,
+        members,
+    };
     let active: Vec<_> = sticky_tasks(&spec).into_iter().map(|tasks| tasks.active).collect();
     assert_eq!(active, [[0, 3], [1, 2]]);
 }

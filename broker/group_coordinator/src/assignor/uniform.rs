@@ -1,9 +1,10 @@
 //! The `uniform` assignor of consumer groups, which evens out the members' partition counts.
 //!
-//! Members keep their partitions, unassigned ones go to the least loaded subscribers, and then
-//! partitions move from the most to the least loaded subscriber of each pool while the two differ
-//! by more than one. With one pool that is the fewest possible moves. With several, a move in one
-//! pool can unbalance another, so the pools are revisited.
+//! With one pool, each topic is spread evenly as well. With several, even totals may require that a
+//! topic goes to few of its subscribers. Members then keep their partitions, unassigned ones go to
+//! the least loaded subscribers, and partitions move from the most to the least loaded subscriber
+//! of each pool while the two differ by more than one. A move in one pool can unbalance another, so
+//! the pools are revisited.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BinaryHeap};
@@ -20,6 +21,11 @@ type Holdings = BTreeMap<usize, Vec<Partition>>;
 /// Returns the partitions of each member.
 pub(crate) fn uniform(spec: &Spec) -> Vec<Vec<Partition>> {
     let mut pools = spec.pools(|_| 0);
+    let mut assigned = vec![Vec::new(); spec.members.len()];
+    if let [pool] = &pools[..] {
+        pool.spread(&mut assigned);
+        return assigned;
+    }
     // Pools with few subscribers have the least choice, so they go first.
     pools.sort_by_key(|pool| pool.members.len());
     let mut loads = vec![0; spec.members.len()];
@@ -39,7 +45,6 @@ pub(crate) fn uniform(spec: &Spec) -> Vec<Vec<Partition>> {
             break;
         }
     }
-    let mut assigned = vec![Vec::new(); spec.members.len()];
     for (member, partitions) in holdings.into_iter().flatten() {
         assigned[member].extend(partitions);
     }

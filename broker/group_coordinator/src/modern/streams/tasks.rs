@@ -56,7 +56,9 @@ impl TaskInput {
                 previous,
             });
         }
+        let counts = self.counts.iter().enumerate();
         let spec = TaskSpec {
+            subtopologies: counts.flat_map(|(at, count)| (0..*count).map(move |_| at)).collect(),
             is_stateful: tasks.iter().map(|(it, _)| !it.changelog_topics.is_empty()).collect(),
             standby_replicas: self.standby_replicas,
             members,
