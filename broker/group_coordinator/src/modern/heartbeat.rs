@@ -26,6 +26,7 @@ pub(super) fn heartbeat(
     if request.member_epoch == JOIN_EPOCH {
         migration::maybe_upgrade(operation)?;
         admit(operation, &id, request.instance_id.as_ref(), false)?;
+        streams::resume_static_member(operation, &request);
     } else {
         operation.group.validate_member(&id, request.instance_id.as_deref())?;
         if request.member_epoch <= LEAVE_EPOCH {
@@ -51,7 +52,7 @@ pub(super) fn heartbeat(
     if request.group_type == GroupType::Streams {
         streams::update_topology(operation, &request)?;
         check_memory(operation, bytes_before)?;
-        response.streams = streams::update_target(operation, &request, updated.metadata)?;
+        response.streams = streams::update_target(operation, &request, updated.task_inputs)?;
     } else {
         check_memory(operation, bytes_before)?;
         target::update_epoch(operation, is_subscription_changed || updated.assignor);
@@ -138,6 +139,7 @@ fn leave(
     request: &GroupHeartbeatRequest,
 ) -> GroupHeartbeatResponse {
     let (member_id, member_epoch) = (request.member_id.clone(), request.member_epoch);
+    operation.group.streams.note_shutdown(request);
     if member_epoch == STATIC_LEAVE_EPOCH {
         let current = operation.group.current(&member_id);
         let away = CurrentAssignment {
@@ -150,7 +152,6 @@ fn leave(
         };
         operation.write(Change::Current(member_id.clone(), Some(away)));
     } else {
-        operation.group.streams.note_shutdown(request);
         operation.fence([&member_id]);
     }
     GroupHeartbeatResponse { member_id, member_epoch, ..GroupHeartbeatResponse::default() }
@@ -176,14 +177,15 @@ fn updated_member(group: &ModernGroup, request: &mut GroupHeartbeatRequest) -> M
         assignor: request.assignor.clone().or(old.assignor),
         classic: None,
         streams: (request.group_type == GroupType::Streams)
-            .then(|| streams::updated_member(old.streams, &request.streams)),
+            .then(|| streams::updated_member(old.streams, request)),
     }
 }
 
 /// The parts of a member's metadata that changed.
 #[derive(Default)]
 pub(super) struct Updated {
-    pub(super) metadata: bool,
+    /// A streams group needs a new epoch.
+    pub(super) task_inputs: bool,
     pub(super) subscription: bool,
     pub(super) assignor: bool,
 }
@@ -198,12 +200,13 @@ pub(super) fn update_member(
     if old == Some(&member) {
         return Updated::default();
     }
+    let task_inputs = !old.is_some_and(|old| streams::is_same_instance(old, &member));
     let assignor = old.is_some_and(|old| old.assignor != member.assignor);
     let old = old.map(|old| old.subscription.clone()).unwrap_or_default();
     let subscription = old != member.subscription;
     operation.write(Change::Member(id.clone(), Some(member)));
     operation.remove_regex_if_unused(old.regex.clone());
-    Updated { metadata: true, subscription, assignor }
+    Updated { task_inputs, subscription, assignor }
 }
 
 /// Rejects an operation that has grown the group beyond the memory limits, which Kafka lacks.

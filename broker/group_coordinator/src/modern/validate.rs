@@ -24,9 +24,6 @@ pub(super) fn validate(
     if request.regex.as_deref().is_some_and(is_too_long) {
         return Err(GroupError::InvalidRegularExpression.because("The expression is too long."));
     }
-    if request.group_type == GroupType::Streams && request.instance_id.is_some() {
-        return invalid("Streams groups do not support static membership.");
-    }
     match request.member_epoch {
         JOIN_EPOCH => validate_join(request)?,
         STATIC_LEAVE_EPOCH if request.instance_id.is_some() => {}

@@ -99,7 +99,8 @@ impl Scenario {
         let mut client = Client::new(self.group_type, &format!("m{}", self.world.uuid()));
         client.request.streams.process_id = Some((index / 2).to_string().into());
         let is_consumer = self.group_type == GroupType::Consumer;
-        client.request.instance_id = (is_consumer && index == 0).then(|| "i".into());
+        let is_static = self.group_type != GroupType::Share && index == 0;
+        client.request.instance_id = is_static.then(|| "i".into());
         let classic = (is_consumer && index >= FIRST_CLASSIC).then(Classic::default);
         if classic.is_some() {
             client.request.member_id = "".into();

@@ -293,4 +293,5 @@ testkit::transcripts!(
     invalid_topologies_are_rejected,
     standbys_take_over_from_a_failed_process,
     threads_of_one_process_never_share_a_task,
+    a_static_member_keeps_its_tasks_across_a_restart,
 );

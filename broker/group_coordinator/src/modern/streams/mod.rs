@@ -1,7 +1,6 @@
 //! What only streams groups have (KIP-1071): a topology, internal topics, tasks and endpoints.
 //!
-//! As in Kafka 4.3, the topology of a group cannot change, and there are no static members,
-//! warm-up tasks or source topic patterns.
+//! The topology of a group cannot change, and there are no warm-up tasks or source topic patterns.
 
 mod endpoints;
 mod layout;
@@ -11,7 +10,8 @@ mod topology;
 
 pub(super) use endpoints::add_endpoints;
 pub(super) use state::{
-    StreamsState, describe_topology, update_target, update_topology, updated_member,
+    StreamsState, describe_topology, is_same_instance, resume_static_member, update_target,
+    update_topology, updated_member,
 };
 pub(super) use tasks::TaskInput;
 pub use topology::{CopartitionGroup, InternalTopic, Subtopology, Topology};

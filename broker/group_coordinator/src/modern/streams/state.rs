@@ -8,8 +8,9 @@ use super::layout::Layout;
 use super::{Subtopology, Topology};
 use crate::modern::operation::Operation;
 use crate::modern::{
-    Change, GroupEpoch, GroupHeartbeatRequest, JOIN_EPOCH, ModernGroup, Source, StreamsHeartbeat,
-    StreamsMember, StreamsResponse, StreamsStatus, Units, target,
+    Change, CurrentAssignment, GroupEpoch, GroupHeartbeatRequest, JOIN_EPOCH, MemberMetadata,
+    ModernGroup, STATIC_LEAVE_EPOCH, Source, StreamsMember, StreamsResponse, StreamsStatus, Units,
+    target,
 };
 use crate::{GroupError, Rejection};
 
@@ -42,15 +43,42 @@ impl StreamsState {
 /// A member's streams metadata with the fields of a heartbeat.
 pub(in crate::modern) fn updated_member(
     old: Option<Arc<StreamsMember>>,
-    request: &StreamsHeartbeat,
+    request: &GroupHeartbeatRequest,
 ) -> Arc<StreamsMember> {
     let old = old.unwrap_or_default();
+    let old_endpoint = old.endpoint.as_ref().filter(|_| request.member_epoch != JOIN_EPOCH);
+    let request = &request.streams;
     Arc::new(StreamsMember {
         topology_epoch: request.topology.as_ref().map_or(old.topology_epoch, |new| new.epoch),
         process_id: request.process_id.as_ref().unwrap_or(&old.process_id).clone(),
-        endpoint: request.endpoint.as_ref().or(old.endpoint.as_ref()).cloned(),
+        endpoint: request.endpoint.as_ref().or(old_endpoint).cloned(),
         tags: request.tags.as_ref().unwrap_or(&old.tags).clone(),
     })
+}
+
+/// Whether a static member has changed only what a restart may change without a rebalance.
+pub(in crate::modern) fn is_same_instance(old: &MemberMetadata, new: &MemberMetadata) -> bool {
+    let (Some(before), Some(after)) = (&old.streams, &new.streams) else { return false };
+    new.instance_id.is_some()
+        && (&old.rack_id, &before.process_id) == (&new.rack_id, &after.process_id)
+        && (before.topology_epoch, &before.tags) == (after.topology_epoch, &after.tags)
+}
+
+/// Adjusts what a joining static member has inherited, before its metadata is updated.
+pub(in crate::modern) fn resume_static_member(
+    operation: &mut Operation<'_, '_>,
+    request: &GroupHeartbeatRequest,
+) {
+    let (group, id) = (&mut *operation.group, &request.member_id);
+    let member = group.members.get(id).filter(|_| request.instance_id.is_some());
+    let Some(old) = member.and_then(|member| member.streams.clone()) else { return };
+    // The group never becomes empty, so a shutdown would otherwise stop every restart too.
+    let mut others = group.currents.iter().filter(|(other, _)| *other != id);
+    group.streams.shutdown_by.take_if(|_| others.all(|(_, it)| it.epoch == STATIC_LEAVE_EPOCH));
+    // Another thread of the new process may run the same tasks, so the member acquires them again.
+    if request.streams.process_id.as_ref().is_some_and(|new| *new != old.process_id) {
+        operation.write(Change::Current(id.clone(), Some(CurrentAssignment::default())));
+    }
 }
 
 /// Stores the topology of the first member. Later members must have the same one, or an older one.
