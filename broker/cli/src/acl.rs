@@ -86,9 +86,9 @@ pub struct Rules {
     /// Treat the names of the resources as prefixes
     #[arg(long)]
     prefixed: bool,
-    /// Only for clients at this IP address; repeatable
-    #[arg(long, value_name = "ADDRESS")]
-    host: Vec<IpAddr>,
+    /// Only for clients at this IP address, or in a subnet such as 10.0.0.0/8; repeatable
+    #[arg(long, value_name = "ADDRESS", value_parser = parse_host)]
+    host: Vec<String>,
     #[command(flatten)]
     connect: Connect,
 }
@@ -102,6 +102,13 @@ fn operation(text: &str) -> Result<Operation, String> {
 
 fn names(operations: impl Iterator<Item = Operation>) -> String {
     operations.map(Operation::name).collect::<Vec<_>>().join(", ")
+}
+
+/// A subnet keeps its spelling, because ACLs are deleted by their text.
+fn parse_host(text: &str) -> Result<String, &'static str> {
+    security::Subnet::parse(text)
+        .ok_or("expected an IP address, or a subnet such as 10.0.0.0/8")?;
+    Ok(text.parse::<IpAddr>().map_or_else(|_| text.to_owned(), |address| address.to_string()))
 }
 
 impl Resources {
@@ -150,7 +157,7 @@ impl Rules {
             true => (Permission::Deny, &self.deny),
             false => (Permission::Allow, &self.allow),
         };
-        let mut hosts: Vec<String> = self.host.iter().map(IpAddr::to_string).collect();
+        let mut hosts = self.host.clone();
         hosts.extend(self.host.is_empty().then(|| "*".to_owned()));
         let mut acls = BTreeSet::new();
         for Resource { kind, name } in resources {

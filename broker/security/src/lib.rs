@@ -17,7 +17,7 @@ mod scram;
 mod seal;
 mod token;
 
-pub use acl::{Acl, AclFilter, Acls, InvalidAcl, PatternFilter, PatternType, Permission};
+pub use acl::{Acl, AclFilter, Acls, InvalidAcl, PatternFilter, PatternType, Permission, Subnet};
 pub use authorizer::{Authorizer, Client};
 pub use image::{SecurityImage, SecurityRecord};
 pub use operation::{Operation, OperationSet, Resource, ResourceType};

@@ -62,6 +62,42 @@ fn grants_imply_describe_but_denials_do_not_and_a_denial_wins() {
 }
 
 #[test]
+fn a_subnet_allows_and_denies_exactly_its_addresses() {
+    let identity = Identity::new(Principal::user("a"));
+    for (subnet, inside, outside) in [
+        ("10.0.0.0/8", "10.255.255.255", "11.0.0.0"),
+        ("10.0.0.200/25", "::ffff:10.0.0.128", "10.0.0.127"),
+        ("010.0.0.1/32", "10.0.0.1", "10.0.0.0"),
+        ("0.0.0.0/0", "255.0.0.1", "::1"),
+        ("::/0", "ffff::1", "::ffff:10.0.0.1"),
+        ("2001:DB8::/33", "2001:db8:7fff::1", "2001:db8:8000::"),
+        ("[::1]/128", "::1", "::"),
+        ("::ffff:10.0.0.0/104", "10.1.2.3", "11.1.2.3"),
+    ] {
+        let may_write = |acls: &[&str]| {
+            [inside, outside].map(|address| {
+                let client = Client { identity: &identity, address: address.parse().unwrap() };
+                let topic = Resource::topic("t");
+                Authorizer::default().permitted(&image(acls), client, topic).contains(Write)
+            })
+        };
+        let [allow, deny] =
+            ["Allow", "Deny"].map(|it| format!("{it} User:a {subnet} Write Literal t"));
+        assert_eq!(acl(&allow).validate(), Ok(()));
+        assert_eq!(may_write(&[&allow]), [true, false], "{subnet}");
+        assert_eq!(may_write(&["Allow User:a * All Literal t", &deny]), [false, true], "{subnet}");
+    }
+}
+
+#[test]
+fn a_malformed_subnet_is_rejected() {
+    let hosts = "1.0.0.0/33 ::/129 1.0.0/8 256.0.0.0/8 1.0.0.0/ /8 */8 ::/-1 1.0.0.0/+8 ::/8/8 a/8";
+    for host in hosts.split(' ').chain(["::ffff:1.0.0.0/8"]) {
+        assert!(acl(&format!("Deny User:a {host} All Literal t")).validate().is_err(), "{host}");
+    }
+}
+
+#[test]
 fn super_users_bypass_acls_and_an_open_default_ends_with_the_first_acl() {
     let open = Authorizer { allow_if_no_acl: true, ..Authorizer::default() };
     let image = image(&["Allow User:b * Read Prefixed or", "Deny User:a * All Literal x"]);

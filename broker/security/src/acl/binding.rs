@@ -5,7 +5,7 @@ use std::fmt;
 use serde::{Deserialize, Serialize};
 
 use crate::operation::wire_enum;
-use crate::{NAME_BYTES_MAX, Operation, Principal, Resource, ResourceType};
+use crate::{NAME_BYTES_MAX, Operation, Principal, Resource, ResourceType, Subnet};
 
 /// The literal resource name, user name or host that matches all.
 pub(crate) const WILDCARD: &str = "*";
@@ -31,7 +31,7 @@ pub struct Acl {
     pub resource_name: String,
     /// A user, a role, or `User:*` for everyone.
     pub principal: Principal,
-    /// The client's IP address, or `*` for all.
+    /// The client's IP address, a subnet in CIDR notation, or `*` for all.
     pub host: String,
     /// The operation.
     pub operation: Operation,
@@ -48,6 +48,8 @@ pub enum InvalidAcl {
     EmptyName,
     #[error("A resource name or host may have at most {NAME_BYTES_MAX} bytes")]
     TooLong,
+    #[error("Invalid CIDR notation; write a subnet like 10.0.0.0/8 or 2001:db8::/32")]
+    Subnet,
 }
 
 impl Acl {
@@ -63,9 +65,16 @@ impl Acl {
             Err(InvalidAcl::EmptyName)
         } else if name.len().max(self.host.len()) > NAME_BYTES_MAX {
             Err(InvalidAcl::TooLong)
+        } else if self.host.contains('/') && !self.can_match() {
+            Err(InvalidAcl::Subnet)
         } else {
             Ok(())
         }
+    }
+
+    /// False if the host stands for no address. Kafka stores a host name, but never resolves it.
+    pub fn can_match(&self) -> bool {
+        self.host == WILDCARD || Subnet::parse(&self.host).is_some()
     }
 }
 

@@ -12,7 +12,7 @@ use std::sync::Arc;
 use imbl::OrdMap;
 
 use super::binding::WILDCARD;
-use super::{Acl, AclFilter, PatternFilter, PatternType, Permission};
+use super::{Acl, AclFilter, PatternFilter, PatternType, Permission, Subnet};
 use crate::{Operation, OperationSet, Principal, Resource, ResourceType};
 
 /// An ACL without its resource pattern.
@@ -22,8 +22,8 @@ struct Rule {
     host: Arc<str>,
     operation: Operation,
     permission: Permission,
-    /// `host` as an address, if it is one.
-    address: Option<IpAddr>,
+    /// `host` parsed, if it is an address or a subnet.
+    subnet: Option<Subnet>,
 }
 
 impl Rule {
@@ -33,7 +33,7 @@ impl Rule {
             host: acl.host.as_str().into(),
             operation: acl.operation,
             permission: acl.permission,
-            address: acl.host.parse().ok().map(|address: IpAddr| address.to_canonical()),
+            subnet: Subnet::parse(&acl.host),
         }
     }
 
@@ -51,7 +51,7 @@ impl Rule {
     }
 
     fn is_for(&self, address: IpAddr) -> bool {
-        *self.host == *WILDCARD || self.address == Some(address)
+        *self.host == *WILDCARD || self.subnet.is_some_and(|subnet| subnet.contains(address))
     }
 
     fn passes(&self, filter: &AclFilter) -> bool {
