@@ -155,7 +155,7 @@ fn broker_synonyms(name: &str) -> Vec<&str> {
 }
 
 impl TopicOverrides {
-    /// Every public topic key, sorted by name.
+    /// Every topic key that is public or set, sorted by name.
     pub fn describe(&self, broker: &BrokerValues) -> Vec<ConfigEntry> {
         let config = TopicConfig::resolve(self, broker);
         let entry = |key: &'static Key| {
@@ -172,7 +172,12 @@ impl TopicOverrides {
             }
             entry_of(key, value, synonyms)
         };
-        sorted(topic_keys().filter(|key| !key.internal || self.get(key.name).is_some()).map(entry))
+        let is_shown = |key: &&Key| {
+            !key.internal
+                || self.get(key.name).is_some()
+                || (key.since_kafka_4_4 && config.text_of(key.name).as_deref() != key.default)
+        };
+        sorted(topic_keys().filter(is_shown).map(entry))
     }
 }
 

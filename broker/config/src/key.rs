@@ -146,7 +146,7 @@ impl Key {
         self
     }
 
-    /// Also internal, because clients see a Kafka 4.3 broker.
+    /// Also internal, so it is described only if it is set: Kafka 4.3's tools reject such keys.
     pub const fn since_kafka_4_4(mut self) -> Key {
         self.since_kafka_4_4 = true;
         self.internal()

@@ -73,6 +73,7 @@ pub struct TopicConfig {
     pub retention_ms: i64,
     pub file_delete_delay_ms: i64,
     pub max_message_bytes: usize,
+    pub max_decompressed_message_bytes: usize,
     pub cleanup_policy: CleanupPolicy,
     pub delete_retention_ms: i64,
     pub min_compaction_lag_ms: i64,
@@ -138,6 +139,7 @@ impl TopicConfig {
             retention_ms: view.integer("retention.ms"),
             file_delete_delay_ms: view.integer("file.delete.delay.ms"),
             max_message_bytes: view.size("max.message.bytes") as usize,
+            max_decompressed_message_bytes: view.size("max.decompressed.message.bytes") as usize,
             cleanup_policy: CleanupPolicy {
                 delete: policy.iter().any(|p| p == "delete"),
                 compact: policy.iter().any(|p| p == "compact"),

@@ -2,7 +2,7 @@
 //! 4.4 adds, our own `millrace.durability` and Confluent's keys for schema validation; with the
 //! broker key that each inherits from.
 
-use crate::broker_keys::reasons::{DECOMPRESSED, ONE_LEVEL};
+use crate::broker_keys::reasons::ONE_LEVEL;
 use crate::key::{Key, boolean, double, int, list, long, string};
 use crate::key_format::KeyFormat::{V1, V2, V4, V5, V9, V11, V14};
 use crate::schema_validation::STRATEGIES;
@@ -90,7 +90,7 @@ const KEYS: &[Key] = &[
     boolean("errors.deadletterqueue.group.enable", V2).default("false").since_kafka_4_4()
         .applied("Allows share groups to write dead letters to the topic."),
     int("max.decompressed.message.bytes", V2).default("2147483639").valid(Between(1, 2_147_483_639)).since_kafka_4_4()
-        .no_effect(DECOMPRESSED),
+        .applied("A compressed batch is rejected if one of its records decompresses to more than this."),
     long("remote.copy.lag.bytes", V2).default("-1").valid(AtLeast(-1)).since_kafka_4_4()
         .no_effect(UPLOAD_LAG),
     long("remote.copy.lag.ms", V2).default("0").valid(AtLeast(-1)).since_kafka_4_4()

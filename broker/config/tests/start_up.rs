@@ -131,7 +131,7 @@ fn a_setting_without_effect_produces_a_warning() {
         ("message.max.bytes=104857600", "batches above 32 MiB are rejected"),
         ("offsets.topic.replication.factor=3", "__consumer_offsets has one replica"),
         ("num.partitions=x\nnum.partitions=3", "on line 2 has no effect: line 3 overrides it"),
-        ("max.decompressed.message.bytes=5", "has no effect"),
+        ("log.remote.copy.lag.ms=5", "has no effect"),
     ] {
         assert!(warnings_for(line).contains(warning), "{line}: {}", warnings_for(line));
     }

@@ -8,7 +8,7 @@ use crate::node::requests::{BY_NAME_MAX, alter_broker, alter_topic, batch, fetch
 use crate::node::{Node, eventually};
 use client::Start;
 use protocol::ErrorCode;
-use record::{BatchHeader, Codec};
+use record::{BatchBuilder, BatchHeader, Codec};
 
 /// Retention, the cleaner and checkpoints run all the time.
 const BUSY: [&str; 4] = [
@@ -69,6 +69,23 @@ fn batch_validation_follows_altered_topic_configs() {
     // A compacted topic rejects records without a key.
     alter_topic(&node, "t", "cleanup.policy", Some("compact"));
     assert_eq!(produced(&node, 10), ErrorCode::InvalidRecord);
+}
+
+#[test]
+fn a_record_that_decompresses_beyond_the_limit_of_its_topic_or_broker_is_rejected() {
+    let data = tempfile::tempdir().unwrap();
+    let node = Node::start(data.path(), 1, &["max.decompressed.message.bytes=1000"]);
+    create(&node, "t", 1, &[]);
+    let compressed = |value_bytes| {
+        let mut batch = BatchBuilder::new().codec(Codec::Zstd);
+        batch.push(1_000, None, Some(&vec![0; value_bytes]), &[]).unwrap();
+        known(produce(&mut node.connect(), "t", [0], batch.finish().unwrap())[0])
+    };
+    // The largest record is validated off the shard.
+    let (sizes, ok, invalid) = ([900, 5_000, 3 << 20], ErrorCode::None, ErrorCode::InvalidRecord);
+    assert_eq!(sizes.map(compressed), [ok, invalid, invalid]);
+    alter_topic(&node, "t", "max.decompressed.message.bytes", Some("6000"));
+    assert_eq!(sizes.map(compressed), [ok, ok, invalid]);
 }
 
 #[test]

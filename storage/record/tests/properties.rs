@@ -206,3 +206,28 @@ fn a_bomb_is_rejected_as_too_large_and_a_trusted_header_is_not_decompressed() {
     let compacted = AppendRules { compacted: true, ..trusting };
     assert!(validate_for_append(&sent, &compacted, &mut scratch).is_err());
 }
+
+#[test]
+fn the_decompressed_limit_applies_to_each_record_of_a_compressed_batch() {
+    for codec in [Codec::None, Codec::Gzip, Codec::Snappy, Codec::Lz4, Codec::Zstd] {
+        let mut builder = BatchBuilder::new().codec(codec);
+        for len in [999, 999, 1000] {
+            builder.push(5, None, Some(&vec![0; len]), &[]).unwrap();
+        }
+        let sent = builder.finish().unwrap().to_vec();
+        for compression in [None, Some(Codec::None), Some(Codec::Lz4)] {
+            let rejection = |decompressed_record_bytes_max| {
+                let rules = AppendRules {
+                    decompressed_record_bytes_max,
+                    compression,
+                    compressed_check: CompressedCheck::HeaderOnly,
+                    ..AppendRules::default()
+                };
+                validate_for_append(&sent, &rules, &mut Scratch::default()).err()
+            };
+            let large = record::BatchRejection::RecordTooLarge { index: 2, size: 1007, max: 1006 };
+            assert_eq!(rejection(1007), None);
+            assert_eq!(rejection(1006), (codec != Codec::None).then_some(large));
+        }
+    }
+}

@@ -1,6 +1,6 @@
 //! The broker keys that Kafka 4.4.0 adds, with its types, defaults and validators.
 
-use super::reasons::{DECOMPRESSED, OFFLOAD, SHARE_BUILT_IN, STREAMS, TIERED};
+use super::reasons::{OFFLOAD, SHARE_BUILT_IN, STREAMS, TIERED};
 use crate::key::{Key, boolean, class, int, list, long, string};
 use crate::key_format::KeyFormat::V1;
 use crate::validator::Validator::{AtLeast, Between};
@@ -40,7 +40,7 @@ pub(super) const KEYS: &[Key] = &[
     long("log.remote.copy.lag.ms", V1).default("0").valid(AtLeast(-1)).dynamic().since_kafka_4_4()
         .no_effect(TIERED),
     int("max.decompressed.message.bytes", V1).default("2147483639").valid(Between(1, 2_147_483_639)).dynamic().since_kafka_4_4()
-        .no_effect(DECOMPRESSED),
+        .applied("The default of the topic key of the same name."),
     boolean("sasl.oauthbearer.allow.unverified.audience", V1).default("false").since_kafka_4_4()
         .applied("Whether a token may name any audience while sasl.oauthbearer.expected.audience is empty."),
     boolean("sasl.oauthbearer.allow.unverified.issuer", V1).default("false").since_kafka_4_4()

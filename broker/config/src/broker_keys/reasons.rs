@@ -59,7 +59,6 @@ pub const METRICS: &str = "metrics are exposed to Prometheus (millrace.metrics.l
 pub const PLUGIN: &str = "it belongs to a Java class, and Millrace does not load Java classes";
 pub const UNKNOWN: &str = "it is not a known broker key";
 pub const PROVIDERS_IN_FILE: &str = "config providers apply to server.properties only";
-pub const DECOMPRESSED: &str = "a batch may decompress to 256 MiB, and that limit is fixed";
 pub const LARGEST_BATCH: &str = "is above the largest supported value; batches above 32 MiB are \
                                  rejected";
 pub const SINGLE_NODE: &str = "cannot be honored: this node is not part of a cluster, so \

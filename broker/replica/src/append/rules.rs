@@ -83,6 +83,7 @@ pub(crate) fn rules(config: &TopicConfig, origin: Origin, now_ms: i64) -> Append
         compacted: config.cleanup_policy.compact,
         allows_condition: config.conditional_append != ConditionalAppend::Off,
         batch_bytes_max: config.max_message_bytes,
+        decompressed_record_bytes_max: config.max_decompressed_message_bytes,
         compression: target_codec(config),
         ..AppendRules::default()
     }

@@ -60,6 +60,8 @@ pub enum BatchRejection {
     Undecodable(CodecError),
     #[error("more than {max} bytes after decompression")]
     DecompressionBomb { max: usize },
+    #[error("record {index} decompresses to {size} bytes; max.decompressed.message.bytes is {max}")]
+    RecordTooLarge { index: u32, size: usize, max: usize },
     #[error("record {index}: {fault}")]
     Malformed { index: u32, fault: RecordFault },
     #[error("{left} trailing bytes after the last record")]
@@ -94,6 +96,7 @@ impl BatchRejection {
             | Self::Control
             | Self::Sequence { .. }
             | Self::Malformed { .. }
+            | Self::RecordTooLarge { .. }
             | Self::TrailingBytes { .. }
             | Self::Records(_) => InvalidRecord,
         }
@@ -108,11 +111,11 @@ impl BatchRejection {
     }
 
     /// The response's `error_message`. Kafka sends one with record errors, and when the first bytes
-    /// are not the start of a batch.
+    /// are not the start of a batch. Millrace also names the limit that a record exceeds.
     pub fn error_message(&self) -> Option<String> {
         match self {
             Self::Records(errors) => Some(records_message(errors)),
-            Self::NotABatch(_) => Some(self.to_string()),
+            Self::NotABatch(_) | Self::RecordTooLarge { .. } => Some(self.to_string()),
             _ => None,
         }
     }

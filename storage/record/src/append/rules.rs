@@ -34,6 +34,8 @@ pub struct AppendRules {
     pub allows_condition: bool,
     /// `max.message.bytes`, for the batch as sent and as rewritten.
     pub batch_bytes_max: usize,
+    /// `max.decompressed.message.bytes`, for each record of a compressed batch.
+    pub decompressed_record_bytes_max: usize,
     /// `compression.type`; `None` is `producer`.
     pub compression: Option<Codec>,
     pub compressed_check: CompressedCheck,
@@ -51,6 +53,7 @@ impl Default for AppendRules {
             compacted: false,
             allows_condition: false,
             batch_bytes_max: 1_048_588,
+            decompressed_record_bytes_max: usize::MAX,
             compression: None,
             compressed_check: CompressedCheck::Full,
         }

@@ -1,6 +1,7 @@
 //! Validation of a produced batch, with the checks in Kafka's order.
 
 use bytes::Bytes;
+use encoding::varint::read_i32;
 
 use super::rejection::{RECORD_ERRORS_MAX, ZSTD_API_VERSION};
 use super::{
@@ -8,7 +9,7 @@ use super::{
     Validated,
 };
 use crate::builder::{BatchBuilder, ProducerFields};
-use crate::codec::{Codec, CodecError, Compressor};
+use crate::codec::{Codec, CodecError, Compressor, DECOMPRESSED_BYTES_MAX};
 use crate::error::BatchError;
 use crate::header::{BatchHeader, BatchView, TimestampType};
 use crate::layout::{self, NO_TIMESTAMP};
@@ -50,6 +51,9 @@ pub fn validate_for_append(
             })?
         }
     };
+    if source != Codec::None {
+        check_record_sizes(plain, rules.decompressed_record_bytes_max)?;
+    }
     let walk = walk(plain, &header, rules).map_err(|rejection| match rejection {
         // Kafka reads compressed records through a stream, where this fault is not special.
         BatchRejection::Malformed { index, fault: RecordFault::LengthTooLong }
@@ -147,11 +151,26 @@ fn check_header(h: &BatchHeader) -> Result<(), BatchRejection> {
     Ok(())
 }
 
+/// As in Kafka, a record's size excludes its length field. Malformed lengths are left to [`walk`].
+fn check_record_sizes(plain: &[u8], max: usize) -> Result<(), BatchRejection> {
+    let (mut at, mut index) = (0, 0);
+    while plain.len().saturating_sub(at) > max
+        && let Ok(Ok(size @ 1..)) = read_i32(plain, &mut at).map(usize::try_from)
+    {
+        if size > max {
+            return Err(BatchRejection::RecordTooLarge { index, size, max });
+        }
+        (at, index) = (at + size, index + 1);
+    }
+    Ok(())
+}
+
 /// Whether a compressed batch may be accepted based on its header alone.
 fn may_trust_header(h: &BatchHeader, rules: &AppendRules) -> bool {
     let in_range = |t| t == NO_TIMESTAMP || !out_of_range(t, rules);
     rules.compressed_check == CompressedCheck::HeaderOnly
         && !rules.compacted
+        && rules.decompressed_record_bytes_max >= DECOMPRESSED_BYTES_MAX
         && h.timestamp_type() == TimestampType::CreateTime
         && (rules.timestamp_type == TimestampType::LogAppendTime
             || (in_range(h.base_timestamp) && in_range(h.max_timestamp)))
