@@ -32,6 +32,8 @@ pub(crate) struct SourceAccess {
     pub entries: BTreeMap<AccessEntry, SecurityRecord>,
     /// How many entries this cluster would reject.
     pub invalid: usize,
+    /// An ACL among the entries whose host matches no client here.
+    pub unmatched: Option<Acl>,
 }
 
 /// The responses, not yet validated.
@@ -146,6 +148,11 @@ impl Responses {
 
 impl SourceAccess {
     fn add(&mut self, record: Option<SecurityRecord>) {
+        if let Some(SecurityRecord::CreateAcl(acl)) = &record
+            && !acl.can_match()
+        {
+            self.unmatched.get_or_insert_with(|| acl.clone());
+        }
         match record.and_then(|record| Some((AccessEntry::of(&record)?, record))) {
             Some((entry, record)) => drop(self.entries.insert(entry, record)),
             None => self.invalid += 1,
@@ -247,6 +254,19 @@ mod tests {
         let expected = ["Topic:Literal:p.t", "Topic:Prefixed:p.", "Group:Literal:g"];
         let expected = expected.map(|it| format!("created ACL: Allow User:u from * to All {it}"));
         assert_eq!(validated(Responses { acls, ..Responses::default() }), (expected.into(), 2));
+    }
+
+    #[test]
+    fn an_acl_whose_host_cannot_match_is_reported() {
+        for (host, invalid, is_unmatched) in
+            [("10.0.0.0/8", 0, false), ("10.0.0.0/33", 1, false), ("fe80::1%eth0", 0, true)]
+        {
+            let mut acls = vec![resource(ResourceType::Topic, "t", Operation::All.code())];
+            acls[0].acls[0].host = text(host);
+            let responses = Responses { acls, ..Responses::default() };
+            let access = responses.validate(Copies::default(), "", false);
+            assert_eq!((access.invalid, access.unmatched.is_some()), (invalid, is_unmatched));
+        }
     }
 
     #[test]

@@ -266,7 +266,11 @@ mod tests {
 
     fn source(records: &[SecurityRecord]) -> SourceAccess {
         let entries = records.iter().map(|it| (AccessEntry::of(it).unwrap(), it.clone())).collect();
-        SourceAccess { kinds: Copies::parse("acls,roles,quotas").unwrap(), entries, invalid: 0 }
+        SourceAccess {
+            kinds: Copies::parse("acls,roles,quotas").unwrap(),
+            entries,
+            ..SourceAccess::default()
+        }
     }
 
     fn sync(rules: &AccessRules, image: &mut Image, records: &[SecurityRecord]) -> Remainder {

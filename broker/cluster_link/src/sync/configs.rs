@@ -1,6 +1,7 @@
 //! Decides which configs a mirror topic takes from its source. Pure.
 
-use std::collections::BTreeMap;
+use std::cell::RefCell;
+use std::collections::{BTreeMap, BTreeSet};
 
 use config::{BrokerValues, TopicOverrides};
 use metadata::{ConfigChange, FormatVersion, Image};
@@ -20,13 +21,14 @@ const LOCAL_PREFIXES: [&str; 8] = [
 ];
 /// Keys that decide which records a topic keeps or accepts. They are copied even if the source
 /// inherits them from its broker, or this cluster's defaults would delete what the source retains.
-const EFFECTIVE_KEYS: [&str; 8] = [
+const EFFECTIVE_KEYS: [&str; 9] = [
     "cleanup.policy",
     "retention.ms",
     "retention.bytes",
     "delete.retention.ms",
     "min.compaction.lag.ms",
     "max.compaction.lag.ms",
+    "max.decompressed.message.bytes",
     "max.message.bytes",
     "message.timestamp.type",
 ];
@@ -46,6 +48,8 @@ pub(crate) struct ConfigRules {
     stores_conditions: bool,
     /// What a topic of this cluster inherits.
     inherited: BTreeMap<String, String>,
+    /// A key without effect gets one notice, or its topics would displace all other notices.
+    reported: RefCell<BTreeSet<String>>,
 }
 
 impl ConfigRules {
@@ -60,7 +64,8 @@ impl ConfigRules {
         ConfigRules { inherited, ..ConfigRules::default() }
     }
 
-    /// The synced overrides of a mirror. Values that this cluster rejects go to `notices`.
+    /// The synced overrides of a mirror. `notices` gets the values that this cluster rejects, or
+    /// stores without honoring them.
     pub(crate) fn overrides(
         &self,
         topic: &str,
@@ -71,11 +76,17 @@ impl ConfigRules {
         for SourceConfig { key, value, is_override } in
             source.iter().filter(|it| is_synced(&it.key))
         {
-            let differs =
-                EFFECTIVE_KEYS.contains(&&**key) && self.inherited.get(key) != Some(value);
+            let inherited = self.inherited.get(key).map(String::as_str);
+            let inherited = inherited.or_else(|| config::topic_key(key)?.default);
+            let differs = EFFECTIVE_KEYS.contains(&&**key) && inherited != Some(value);
             if *is_override || differs {
                 match TopicOverrides::from_request([(&**key, Some(&**value))]) {
-                    Ok(_) => drop(overrides.insert(key.clone(), value.clone())),
+                    Ok(valid) => {
+                        let mut warnings = valid.warnings(&TopicOverrides::default());
+                        warnings.retain(|_| self.reported.borrow_mut().insert(key.clone()));
+                        notices.extend(warnings.iter().map(|it| format!("topic {topic}: {it}")));
+                        overrides.insert(key.clone(), value.clone());
+                    }
                     Err(_) => notices
                         .push(format!("topic {topic}: {key} has a value that is invalid here")),
                 }
@@ -130,6 +141,22 @@ mod tests {
         {
             let needed = FormatVersion::from(key.format_if_true.unwrap_or(key.format));
             assert!(needed <= FormatVersion::V5, "{} needs format {needed}", key.name);
+        }
+    }
+
+    #[test]
+    fn an_inherited_limit_is_copied_and_a_config_without_effect_is_reported() {
+        let rules = ConfigRules::new(&BrokerValues::default());
+        for (key, value, is_override, copied, reported) in [
+            ("max.decompressed.message.bytes", "2147483639", false, 0, 0),
+            ("max.decompressed.message.bytes", "1000", false, 1, 0),
+            ("flush.messages", "1", true, 1, 1),
+            ("flush.messages", "2", true, 1, 0),
+        ] {
+            let source = [SourceConfig { key: key.into(), value: value.into(), is_override }];
+            let mut notices = Vec::new();
+            let overrides = rules.overrides("t", &source, &mut notices);
+            assert_eq!((overrides.len(), notices.len()), (copied, reported), "{key}={value}");
         }
     }
 

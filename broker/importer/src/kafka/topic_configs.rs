@@ -6,11 +6,12 @@ use config::{BrokerValues, TopicOverrides};
 
 /// The keys that decide which records a topic keeps and accepts. Where the source's brokers changed
 /// their defaults, topics get them as their own, because the target's brokers may not have them.
-const INHERITED: [&str; 9] = [
+const INHERITED: [&str; 10] = [
     "cleanup.policy",
     "compression.type",
     "delete.retention.ms",
     "max.compaction.lag.ms",
+    "max.decompressed.message.bytes",
     "max.message.bytes",
     "message.timestamp.type",
     "min.compaction.lag.ms",
@@ -32,7 +33,7 @@ pub(super) fn inherited(broker_configs: &BTreeMap<String, String>) -> BTreeMap<S
     changed
 }
 
-/// The configs to create a topic with. Those that cannot be kept are added to `warnings`.
+/// The configs to create a topic with. Those that cannot be kept or honored go to `warnings`.
 pub(super) fn topic_configs(
     topic: &str,
     inherited: &BTreeMap<String, String>,
@@ -57,5 +58,22 @@ pub(super) fn topic_configs(
                 .push(format!("not imported: the unsupported config {key} of topic {topic}")),
         }
     }
+    let ignored = TopicOverrides::from_stored(configs.clone()).warnings(&TopicOverrides::default());
+    warnings.extend(ignored.iter().map(|warning| format!("topic {topic}: {warning}")));
     configs
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_limit_of_the_brokers_is_kept_and_a_config_without_effect_is_reported() {
+        let [limit, flush] = ["max.decompressed.message.bytes", "flush.messages"]
+            .map(|key| (key.to_owned(), "1000".to_owned()));
+        let (inherited, mut warnings) = (inherited(&[limit.clone()].into()), Vec::new());
+        let configs = topic_configs("t", &inherited, [flush.clone()].into(), &mut warnings);
+        assert_eq!(configs, [limit, flush].into());
+        assert!(warnings.concat().starts_with("topic t: flush.messages has no effect"));
+    }
 }
