@@ -142,6 +142,8 @@ api_table! {
     DescribeShareGroupOffsets => listing(self::share::describe_offsets::handle),
     AlterShareGroupOffsets => decoded(self::share::alter_offsets::handle),
     DeleteShareGroupOffsets => decoded(self::share::delete_offsets::handle),
+    StreamsGroupTopologyDescriptionUpdate => decoded(groups::modern::streams_describe::update),
+    UnregisterController => decoded(unregister_broker::controller),
 }
 
 /// The row of an API, if this node serves it.
@@ -160,13 +162,14 @@ pub fn is_advertised(api_key: i16) -> bool {
 pub fn is_for_controllers(api_key: i16) -> bool {
     use ApiKey::*;
     #[rustfmt::skip]
-    const KEYS: [ApiKey; 28] = [
+    const KEYS: [ApiKey; 29] = [
         SaslHandshake, SaslAuthenticate, ApiVersions, DescribeCluster, DescribeQuorum, AddRaftVoter,
         RemoveRaftVoter, UnregisterBroker, UpdateFeatures, CreateTopics, DeleteTopics,
         CreatePartitions, ElectLeaders, AlterPartitionReassignments, ListPartitionReassignments,
         DescribeConfigs, AlterConfigs, IncrementalAlterConfigs, DescribeAcls, CreateAcls, DeleteAcls,
         AlterClientQuotas, DescribeUserScramCredentials, AlterUserScramCredentials,
         CreateDelegationToken, RenewDelegationToken, ExpireDelegationToken, DescribeDelegationToken,
+        UnregisterController,
     ];
     KEYS.iter().any(|key| *key as i16 == api_key)
 }

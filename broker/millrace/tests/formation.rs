@@ -5,10 +5,12 @@ use std::collections::BTreeSet;
 use std::process::Command;
 
 use client::{Client, NewTopic};
+use protocol::ErrorCode;
+use protocol::messages::UnregisterControllerRequest;
 
 use crate::node::address::own_host;
 use crate::node::place::{
-    Place, brokers, create, members, places, read, sentence, servers, start_all, voters,
+    Place, brokers, connect, create, members, places, read, sentence, servers, start_all, voters,
     wait_in_sync, write,
 };
 use crate::node::process::rejected;
@@ -103,6 +105,15 @@ fn dedicated_controllers_vote_and_get_neither_clients_nor_replicas() {
     eventually("the removal of a running one waits for its stop", || {
         sentence(remove("3", "0")).contains("but still running; stop it").then_some(())
     });
+    let unregister = |controller_id| {
+        let request = UnregisterControllerRequest { controller_id };
+        ErrorCode::from_code(connect(&others[0]).call(&request).unwrap().error_code).unwrap()
+    };
+    assert_eq!([1, 4].map(unregister), [ErrorCode::InvalidRequest; 2]);
+    voting.remove(0).kill();
+    for expected in [ErrorCode::None, ErrorCode::ControllerIdNotRegistered] {
+        eventually("node 3 is unregistered", || (unregister(3) == expected).then_some(()));
+    }
 }
 
 #[test]

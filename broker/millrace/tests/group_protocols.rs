@@ -120,6 +120,8 @@ fn the_broker_creates_the_internal_topics_of_a_streams_group_or_says_why_not() {
             active_tasks: Some(Vec::new()),
             standby_tasks: Some(Vec::new()),
             warmup_tasks: Some(Vec::new()),
+            task_offsets: Some(vec![Default::default()]),
+            instance_id: Some(text("i")),
             ..StreamsGroupHeartbeatRequest::default()
         };
         connection.call(&request).unwrap()
@@ -131,6 +133,14 @@ fn the_broker_creates_the_internal_topics_of_a_streams_group_or_says_why_not() {
     assert!(status.status_detail.contains("failed to create wide"), "{status:?}");
     eventually("the tasks are assigned", || join("g", "log", 0).status.filter(Vec::is_empty));
     assert_eq!(describe(&node), ("streams".into(), vec!["in-0".into(), "in-1".into()]));
+    let request = StreamsGroupDescribeRequest::default().with_group_ids(vec![text("g")]);
+    let group =
+        &connection.call(&request.with_include_topology_description(true)).unwrap().groups[0];
+    assert_eq!(
+        (group.topology_description_status, group.assignor_name.as_deref()),
+        (1, Some("sticky"))
+    );
+    assert_eq!(group.members[0].instance_id.as_deref(), Some("i"));
     let changelog = node.client().describe_topic("log").unwrap();
     assert_eq!(changelog.partitions.len(), 2);
     assert!(changelog.configs.iter().any(|config| config.value == "compact"));

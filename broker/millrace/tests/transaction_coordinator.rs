@@ -15,6 +15,7 @@ use protocol::messages::txn_offset_commit_request::{
 };
 use protocol::messages::write_txn_markers_request::{WritableTxnMarker, WritableTxnMarkerTopic};
 use protocol::messages::*;
+use protocol::txn_offset_commit::{set_topic_ids, topic_ids};
 use protocol::{ApiRequest, StrBytes};
 use record::{BatchBuilder, ProducerFields};
 
@@ -114,17 +115,21 @@ impl Producer {
         retry(|| known(call(to, &request, version).responses[0].partition_responses[0].error_code))
     }
 
-    fn commit_offset(self, to: &mut Connection, offset: i64) -> ErrorCode {
+    fn offset_request(self, offset: i64) -> TxnOffsetCommitRequest {
         let partition = TxnOffsetCommitRequestPartition::default().with_committed_offset(offset);
         let topic = TxnOffsetCommitRequestTopic::default()
             .with_name(name("t"))
             .with_partitions(vec![partition]);
-        let request = TxnOffsetCommitRequest::default()
+        TxnOffsetCommitRequest::default()
             .with_transactional_id(text("x").into())
             .with_group_id(text("x").into())
             .with_producer_id(self.id)
             .with_producer_epoch(self.epoch)
-            .with_topics(vec![topic]);
+            .with_topics(vec![topic])
+    }
+
+    fn commit_offset(self, to: &mut Connection, offset: i64) -> ErrorCode {
+        let request = self.offset_request(offset);
         retry(|| known(call(to, &request, self.versions[1]).topics[0].partitions[0].error_code))
     }
 
@@ -234,6 +239,44 @@ fn a_classic_transaction_adds_its_partitions_and_survives_a_kill() {
         (Ok(producer), Err(InvalidTxnState))
     );
     assert_eq!(producer.commit_offset(to, 8), TransactionAbortable, "a late commit");
+}
+
+#[test]
+fn offsets_are_committed_by_topic_id_with_the_errors_of_member_epochs() {
+    let data = tempfile::tempdir().unwrap();
+    let (node, mut connection) = start(&data, &[]);
+    create(&node, "t", 1, &[]);
+    let to = &mut connection;
+    let topics = call(to, &MetadataRequest::default().with_topics(None), 12).topics;
+    let id = topics.iter().find(|it| it.name == Some(name("t"))).unwrap().topic_id;
+    let producer = Producer::init(to, EPOCH_BUMP, 600_000);
+    let by_name =
+        |epoch| producer.offset_request(7).with_member_id(text("m")).with_generation_id(epoch);
+    let commit = |to: &mut Connection, id, epoch| {
+        let mut request = by_name(epoch);
+        set_topic_ids(&mut request.unknown_tagged_fields, [id]);
+        retry(|| {
+            let response = call(to, &request, 6);
+            assert_eq!(topic_ids(&response.unknown_tagged_fields).next(), Some(id));
+            known(response.topics[0].partitions[0].error_code)
+        })
+    };
+    assert_eq!(commit(to, id, 9), ErrorCode::GroupIdNotFound);
+    let join = ConsumerGroupHeartbeatRequest::default()
+        .with_group_id(text("x").into())
+        .with_member_id(text("m"))
+        .with_rebalance_timeout_ms(60_000)
+        .with_subscribed_topic_names(Some(vec![name("t")]))
+        .with_topic_partitions(Some(Vec::new()));
+    let epoch = call(to, &join, 1).member_epoch;
+    assert_eq!(commit(to, id, 9), ErrorCode::StaleMemberEpoch);
+    for (version, error) in [(5, ErrorCode::IllegalGeneration), (6, ErrorCode::UnknownTopicId)] {
+        assert_eq!(known(call(to, &by_name(9), version).topics[0].partitions[0].error_code), error);
+    }
+    assert_eq!(commit(to, id, epoch), OK);
+    producer.end(to, true).expect("the commit");
+    wait_for_state(to, "CompleteCommit");
+    assert_eq!(offset(to), Ok(7));
 }
 
 #[test]

@@ -2,7 +2,7 @@
 //!
 //! [`SUPPORTED`] is the single source of truth: ApiVersions advertises it,
 //! `docs/reference/protocol.md` is generated from it, and connections reject anything not in it. A
-//! test compares it with Kafka 4.3's own table in `tests/data/apis.tsv`.
+//! test compares it with Kafka 4.4's own table in `tests/data/apis.tsv`.
 
 pub use crate::generated::ApiKey;
 
@@ -50,7 +50,7 @@ pub const SUPPORTED: &[ApiVersionRange] = &[
     api(ApiKey::DescribeGroups, 0, 6, 5),
     api(ApiKey::ListGroups, 0, 5, 3),
     ApiVersionRange { flexible_from: None, ..api(ApiKey::SaslHandshake, 0, 1, 0) },
-    api(ApiKey::ApiVersions, 0, 4, 3),
+    api(ApiKey::ApiVersions, 0, 5, 3),
     api(ApiKey::CreateTopics, 2, 7, 5),
     api(ApiKey::DeleteTopics, 1, 6, 4),
     api(ApiKey::DeleteRecords, 0, 2, 2),
@@ -60,7 +60,7 @@ pub const SUPPORTED: &[ApiVersionRange] = &[
     api(ApiKey::AddOffsetsToTxn, 0, 4, 3),
     api(ApiKey::EndTxn, 0, 5, 3),
     api(ApiKey::WriteTxnMarkers, 1, 2, 1),
-    api(ApiKey::TxnOffsetCommit, 0, 5, 3),
+    api(ApiKey::TxnOffsetCommit, 0, 6, 3),
     api(ApiKey::DescribeAcls, 1, 3, 2),
     api(ApiKey::CreateAcls, 1, 3, 2),
     api(ApiKey::DeleteAcls, 1, 3, 2),
@@ -74,7 +74,7 @@ pub const SUPPORTED: &[ApiVersionRange] = &[
     api(ApiKey::RenewDelegationToken, 1, 2, 2),
     api(ApiKey::ExpireDelegationToken, 1, 2, 2),
     api(ApiKey::DescribeDelegationToken, 1, 3, 2),
-    api(ApiKey::DeleteGroups, 0, 2, 2),
+    api(ApiKey::DeleteGroups, 0, 3, 2),
     api(ApiKey::ElectLeaders, 0, 2, 2),
     api(ApiKey::IncrementalAlterConfigs, 0, 1, 1),
     api(ApiKey::AlterPartitionReassignments, 0, 1, 0),
@@ -103,11 +103,13 @@ pub const SUPPORTED: &[ApiVersionRange] = &[
     api(ApiKey::ShareAcknowledge, 1, 2, 0),
     api(ApiKey::AddRaftVoter, 0, 1, 0),
     api(ApiKey::RemoveRaftVoter, 0, 0, 0),
-    api(ApiKey::StreamsGroupHeartbeat, 0, 0, 0),
-    api(ApiKey::StreamsGroupDescribe, 0, 0, 0),
+    api(ApiKey::StreamsGroupHeartbeat, 0, 1, 0),
+    api(ApiKey::StreamsGroupDescribe, 0, 1, 0),
     api(ApiKey::DescribeShareGroupOffsets, 0, 1, 0),
     api(ApiKey::AlterShareGroupOffsets, 0, 0, 0),
     api(ApiKey::DeleteShareGroupOffsets, 0, 0, 0),
+    api(ApiKey::StreamsGroupTopologyDescriptionUpdate, 0, 0, 0),
+    api(ApiKey::UnregisterController, 0, 0, 0),
 ];
 
 /// The version range of `api_key`, if this node supports the API.

@@ -1,26 +1,35 @@
 //! ApiVersions, the first request on every connection.
 //!
-//! Rules (KIP-35, KIP-511, KIP-584, KAFKA-17011):
+//! Rules (KIP-35, KIP-511, KIP-584, KIP-1242, KAFKA-17011):
 //! - An unsupported version gets a version 0 response with UNSUPPORTED_VERSION and only the range
 //!   of ApiVersions itself.
 //! - Up to version 3, supported features with minimum level 0 are omitted.
+//! - From version 5, which `kafka-protocol` 0.18 lacks, a request may name the cluster and node
+//!   that the client means to reach. The struct keeps them in tagged fields, never encoded as such.
 //! - The response header never has tagged fields.
 
-use bytes::Bytes;
-use kafka_protocol::messages::ApiVersionsResponse;
+use bytes::{BufMut, Bytes, BytesMut};
 use kafka_protocol::messages::api_versions_response::{
     ApiVersion, FinalizedFeatureKey, SupportedFeatureKey,
 };
+use kafka_protocol::messages::{ApiVersionsRequest, ApiVersionsResponse};
 use kafka_protocol::protocol::StrBytes;
 
 use crate::ApiKey;
 use crate::api::{SUPPORTED, served_range};
 use crate::codec::{EncodeError, encode_response_as};
 use crate::error_code::ErrorCode;
-use crate::header::RequestHeader;
+use crate::header::{RequestHeader, str_bytes};
+use crate::wire::{Reader, WireError, WriteWire};
 
 /// First version that may list features with minimum level 0.
 const LEVEL_ZERO_FROM: i16 = 4;
+/// First version whose request names a cluster and a node.
+pub(crate) const DESTINATION_FROM: i16 = 5;
+/// No tag on the wire is negative.
+const CLUSTER_ID_TAG: i32 = -1;
+const NODE_ID_TAG: i32 = -2;
+const NO_NODE: i32 = -1;
 
 /// A feature that this node supports, and its finalized level in the cluster.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -83,6 +92,34 @@ pub fn is_software_name(name: &str) -> bool {
         && name.bytes().all(|b| b.is_ascii_alphanumeric() || b == b'-' || b == b'.')
 }
 
+/// The cluster id and the node id that the client means to reach, as far as it names them.
+pub fn destination(request: &ApiVersionsRequest) -> (Option<&[u8]>, Option<i32>) {
+    let field = |tag| request.unknown_tagged_fields.get(&tag).map(|bytes| &bytes[..]);
+    let node_id = field(NODE_ID_TAG).and_then(|bytes| Reader::new(bytes).i32().ok());
+    (field(CLUSTER_ID_TAG), node_id.filter(|id| *id != NO_NODE))
+}
+
+pub(crate) fn decode_request(body: &Bytes) -> Result<ApiVersionsRequest, WireError> {
+    let mut r = Reader::new(body);
+    let mut out = ApiVersionsRequest::default()
+        .with_client_software_name(str_bytes(body.slice_ref(r.string(true)?)))
+        .with_client_software_version(str_bytes(body.slice_ref(r.string(true)?)));
+    let fields = &mut out.unknown_tagged_fields;
+    fields.extend(r.nullable_string(true)?.map(|id| (CLUSTER_ID_TAG, body.slice_ref(id))));
+    fields.insert(NODE_ID_TAG, body.slice_ref(r.take(size_of::<i32>())?));
+    r.skip_tagged_fields()?;
+    Ok(out)
+}
+
+pub(crate) fn encode_request(request: &ApiVersionsRequest, out: &mut BytesMut) {
+    let (cluster_id, node_id) = destination(request);
+    out.put_string(true, &request.client_software_name);
+    out.put_string(true, &request.client_software_version);
+    out.put_nullable_string(true, cluster_id);
+    out.put_i32(node_id.unwrap_or(NO_NODE));
+    out.put_no_tags(true);
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -99,7 +136,7 @@ mod tests {
 
     #[test]
     fn produce_is_advertised_from_version_0_and_every_response_version_round_trips() {
-        for version in 0..=4 {
+        for version in 0..=5 {
             let body = response(version, FEATURES, 5);
             let frame = encode_response(&header(version), &body).unwrap();
             assert_eq!(&frame[..4], ((frame.len() - 4) as u32).to_be_bytes());
@@ -108,7 +145,7 @@ mod tests {
             assert_eq!((id, back.api_keys.len()), (9, SUPPORTED.len()));
             assert_eq!((back.api_keys[0].api_key, back.api_keys[0].min_version), (0, 0));
             let features = back.supported_features.len();
-            assert_eq!(features, [0, 0, 0, 1, 2][version as usize], "version {version}");
+            assert_eq!(features, [0, 0, 0, 1, 2, 2][version as usize], "version {version}");
             assert_eq!(back.finalized_features.len(), usize::from(version >= 3));
         }
     }
@@ -120,7 +157,7 @@ mod tests {
         assert_eq!(back.error_code, 35);
         let ranges: Vec<_> =
             back.api_keys.iter().map(|k| (k.api_key, k.min_version, k.max_version)).collect();
-        assert_eq!(ranges, [(18, 0, 4)]);
+        assert_eq!(ranges, [(18, 0, 5)]);
     }
 
     #[test]

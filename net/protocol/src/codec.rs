@@ -1,11 +1,8 @@
 //! Encodes and decodes request and response bodies with `kafka-protocol`.
 //!
 //! [`decode_request`] is the only path from client bytes to a `kafka-protocol` struct, and it runs
-//! the guard first. Encoding produces complete frames. This module adds the versions that
-//! `kafka-protocol` 0.18 lacks: ListOffsets 11 (same layout as 10), DescribeLogDirs 5
-//! ([`crate::log_dirs`]), OffsetCommit and OffsetFetch requests 10 ([`crate::offset_requests`]),
-//! WriteTxnMarkers 2 ([`crate::txn_markers_request`]; its response has the layout of version 1),
-//! and AddRaftVoter 1 ([`crate::raft_voter_request`]; its response has the layout of version 0).
+//! the guard first. Encoding produces complete frames. A version that `kafka-protocol` 0.18 lacks
+//! either has the layout of an earlier version, or a module of this crate with its codec.
 
 use bytes::{BufMut, Bytes, BytesMut};
 use kafka_protocol::protocol::{Decodable, Encodable};
@@ -15,9 +12,6 @@ use crate::guard::{self, GuardError};
 use crate::header::RequestHeader;
 use crate::log_dirs;
 use crate::messages::*;
-use crate::offset_requests;
-use crate::raft_voter_request;
-use crate::txn_markers_request;
 use crate::wire::WireError;
 
 /// A rejected request body. The connection is closed.
@@ -67,6 +61,8 @@ fn library_version(api: ApiKey, version: i16) -> i16 {
         (ApiKey::WriteTxnMarkers, 2) => 1,
         (ApiKey::DescribeLogDirs, 5) => 4,
         (ApiKey::AddRaftVoter, 1) => 0,
+        (ApiKey::ApiVersions, 5) => 4,
+        (ApiKey::DeleteGroups, 3) => 2,
         _ => version,
     }
 }
@@ -96,46 +92,60 @@ fn encode_with_library<T: Encodable>(
     })
 }
 
-macro_rules! response {
-    ($api:ident, $response:ident) => {
-        impl ApiResponse for $response {
-            const API: ApiKey = ApiKey::$api;
+fn len_with_library<T: Encodable>(
+    api: ApiKey,
+    value: &T,
+    version: i16,
+) -> Result<usize, EncodeError> {
+    let len = value.compute_size(library_version(api, version));
+    len.map_err(|e| EncodeError { api, version, reason: e.to_string() })
+}
 
-            fn decode_body(body: Bytes, version: i16) -> Result<Self, DecodeError> {
-                decode_with_library(Self::API, body, version)
-            }
+/// The items that both traits share. The brackets name a module of this crate, its constant for
+/// the first version that it handles, and its two functions.
+macro_rules! body {
+    ($api:ident $([$module:ident: $from:ident, $decode:ident, $encode:ident])?) => {
+        const API: ApiKey = ApiKey::$api;
 
-            fn encode_body(&self, out: &mut BytesMut, version: i16) -> Result<(), EncodeError> {
-                encode_with_library(Self::API, self, out, version)
-            }
+        fn decode_body(body: Bytes, version: i16) -> Result<Self, DecodeError> {
+            $(if version >= crate::$module::$from {
+                return Ok(crate::$module::$decode(&body)?);
+            })?
+            decode_with_library(Self::API, body, version)
+        }
 
-            fn encoded_len(&self, version: i16) -> Result<usize, EncodeError> {
-                self.compute_size(library_version(Self::API, version)).map_err(|e| EncodeError {
-                    api: Self::API,
-                    version,
-                    reason: e.to_string(),
-                })
-            }
+        fn encode_body(&self, out: &mut BytesMut, version: i16) -> Result<(), EncodeError> {
+            $(if version >= crate::$module::$from {
+                crate::$module::$encode(self, out);
+                return Ok(());
+            })?
+            encode_with_library(Self::API, self, out, version)
         }
     };
 }
 
 macro_rules! messages {
-    ($($api:ident, $request:ident, $response:ident;)*) => {$(
+    ($(
+        $api:ident, $request:ident $([$($own_request:tt)*])?,
+        $response:ident $([$module:ident: $from:ident, $decode:ident, $encode:ident])?;
+    )*) => {$(
         impl ApiRequest for $request {
-            const API: ApiKey = ApiKey::$api;
             type Response = $response;
-
-            fn decode_body(body: Bytes, version: i16) -> Result<Self, DecodeError> {
-                decode_with_library(Self::API, body, version)
-            }
-
-            fn encode_body(&self, out: &mut BytesMut, version: i16) -> Result<(), EncodeError> {
-                encode_with_library(Self::API, self, out, version)
-            }
+            body!($api $([$($own_request)*])?);
         }
 
-        response!($api, $response);
+        impl ApiResponse for $response {
+            body!($api $([$module: $from, $decode, $encode])?);
+
+            fn encoded_len(&self, version: i16) -> Result<usize, EncodeError> {
+                $(if version >= crate::$module::$from {
+                    let mut encoded = BytesMut::new();
+                    crate::$module::$encode(self, &mut encoded);
+                    return Ok(encoded.len());
+                })?
+                len_with_library(Self::API, self, version)
+            }
+        }
     )*};
 }
 
@@ -153,7 +163,8 @@ messages! {
     ListGroups, ListGroupsRequest, ListGroupsResponse;
     SaslHandshake, SaslHandshakeRequest, SaslHandshakeResponse;
     SaslAuthenticate, SaslAuthenticateRequest, SaslAuthenticateResponse;
-    ApiVersions, ApiVersionsRequest, ApiVersionsResponse;
+    ApiVersions, ApiVersionsRequest[api_versions: DESTINATION_FROM, decode_request, encode_request],
+        ApiVersionsResponse;
     CreateTopics, CreateTopicsRequest, CreateTopicsResponse;
     DeleteTopics, DeleteTopicsRequest, DeleteTopicsResponse;
     DeleteRecords, DeleteRecordsRequest, DeleteRecordsResponse;
@@ -161,7 +172,9 @@ messages! {
     AddPartitionsToTxn, AddPartitionsToTxnRequest, AddPartitionsToTxnResponse;
     AddOffsetsToTxn, AddOffsetsToTxnRequest, AddOffsetsToTxnResponse;
     EndTxn, EndTxnRequest, EndTxnResponse;
-    TxnOffsetCommit, TxnOffsetCommitRequest, TxnOffsetCommitResponse;
+    TxnOffsetCommit,
+        TxnOffsetCommitRequest[txn_offset_commit: TOPIC_IDS_FROM, decode_request, encode_request],
+        TxnOffsetCommitResponse[txn_offset_commit: TOPIC_IDS_FROM, decode_response, encode_response];
     DescribeTransactions, DescribeTransactionsRequest, DescribeTransactionsResponse;
     ListTransactions, ListTransactionsRequest, ListTransactionsResponse;
     OffsetForLeaderEpoch, OffsetForLeaderEpochRequest, OffsetForLeaderEpochResponse;
@@ -182,7 +195,8 @@ messages! {
         AlterUserScramCredentialsResponse;
     CreatePartitions, CreatePartitionsRequest, CreatePartitionsResponse;
     AlterReplicaLogDirs, AlterReplicaLogDirsRequest, AlterReplicaLogDirsResponse;
-    DeleteGroups, DeleteGroupsRequest, DeleteGroupsResponse;
+    DeleteGroups, DeleteGroupsRequest,
+        DeleteGroupsResponse[delete_groups_response: MESSAGE_FROM, decode, encode];
     AlterConfigs, AlterConfigsRequest, AlterConfigsResponse;
     IncrementalAlterConfigs, IncrementalAlterConfigsRequest, IncrementalAlterConfigsResponse;
     AlterPartitionReassignments, AlterPartitionReassignmentsRequest,
@@ -207,131 +221,30 @@ messages! {
     DescribeCluster, DescribeClusterRequest, DescribeClusterResponse;
     DescribeProducers, DescribeProducersRequest, DescribeProducersResponse;
     DescribeTopicPartitions, DescribeTopicPartitionsRequest, DescribeTopicPartitionsResponse;
+    OffsetCommit,
+        OffsetCommitRequest[offset_requests: TOPIC_IDS_FROM, decode_commit, encode_commit],
+        OffsetCommitResponse;
+    OffsetFetch, OffsetFetchRequest[offset_requests: TOPIC_IDS_FROM, decode_fetch, encode_fetch],
+        OffsetFetchResponse;
+    WriteTxnMarkers,
+        WriteTxnMarkersRequest[txn_markers_request: TRANSACTION_VERSION_FROM, decode, encode],
+        WriteTxnMarkersResponse;
+    AddRaftVoter, AddRaftVoterRequest[raft_voter_request: ACK_FROM, decode, encode],
+        AddRaftVoterResponse;
 }
 
 impl ApiRequest for DescribeLogDirsRequest {
-    const API: ApiKey = ApiKey::DescribeLogDirs;
     type Response = DescribeLogDirsResponse;
-
-    fn decode_body(body: Bytes, version: i16) -> Result<Self, DecodeError> {
-        decode_with_library(Self::API, body, version)
-    }
-
-    fn encode_body(&self, out: &mut BytesMut, version: i16) -> Result<(), EncodeError> {
-        encode_with_library(Self::API, self, out, version)
-    }
+    body!(DescribeLogDirs);
 }
 
 impl ApiResponse for DescribeLogDirsResponse {
-    const API: ApiKey = ApiKey::DescribeLogDirs;
+    body!(DescribeLogDirs[log_dirs: CORDONED_FROM, decode, encode]);
 
-    fn decode_body(body: Bytes, version: i16) -> Result<Self, DecodeError> {
-        if version < log_dirs::CORDONED_FROM {
-            return decode_with_library(Self::API, body, version);
-        }
-        Ok(log_dirs::decode(&body)?)
-    }
-
-    fn encode_body(&self, out: &mut BytesMut, version: i16) -> Result<(), EncodeError> {
-        if version < log_dirs::CORDONED_FROM {
-            return encode_with_library(Self::API, self, out, version);
-        }
-        log_dirs::encode(self, out);
-        Ok(())
-    }
-
+    /// The response lists every replica, so it is not encoded just to be measured.
     fn encoded_len(&self, version: i16) -> Result<usize, EncodeError> {
-        let size = self.compute_size(library_version(Self::API, version));
-        let size =
-            size.map_err(|e| EncodeError { api: Self::API, version, reason: e.to_string() })?;
         let flags = if version < log_dirs::CORDONED_FROM { 0 } else { self.results.len() };
-        Ok(size + flags)
-    }
-}
-
-response!(AddRaftVoter, AddRaftVoterResponse);
-response!(OffsetCommit, OffsetCommitResponse);
-response!(OffsetFetch, OffsetFetchResponse);
-
-impl ApiRequest for OffsetCommitRequest {
-    const API: ApiKey = ApiKey::OffsetCommit;
-    type Response = OffsetCommitResponse;
-
-    fn decode_body(body: Bytes, version: i16) -> Result<Self, DecodeError> {
-        if version < offset_requests::TOPIC_IDS_FROM {
-            return decode_with_library(Self::API, body, version);
-        }
-        Ok(offset_requests::decode_commit(&body)?)
-    }
-
-    fn encode_body(&self, out: &mut BytesMut, version: i16) -> Result<(), EncodeError> {
-        if version < offset_requests::TOPIC_IDS_FROM {
-            return encode_with_library(Self::API, self, out, version);
-        }
-        offset_requests::encode_commit(self, out);
-        Ok(())
-    }
-}
-
-impl ApiRequest for OffsetFetchRequest {
-    const API: ApiKey = ApiKey::OffsetFetch;
-    type Response = OffsetFetchResponse;
-
-    fn decode_body(body: Bytes, version: i16) -> Result<Self, DecodeError> {
-        if version < offset_requests::TOPIC_IDS_FROM {
-            return decode_with_library(Self::API, body, version);
-        }
-        Ok(offset_requests::decode_fetch(&body)?)
-    }
-
-    fn encode_body(&self, out: &mut BytesMut, version: i16) -> Result<(), EncodeError> {
-        if version < offset_requests::TOPIC_IDS_FROM {
-            return encode_with_library(Self::API, self, out, version);
-        }
-        offset_requests::encode_fetch(self, out);
-        Ok(())
-    }
-}
-
-response!(WriteTxnMarkers, WriteTxnMarkersResponse);
-
-impl ApiRequest for WriteTxnMarkersRequest {
-    const API: ApiKey = ApiKey::WriteTxnMarkers;
-    type Response = WriteTxnMarkersResponse;
-
-    fn decode_body(body: Bytes, version: i16) -> Result<Self, DecodeError> {
-        if version < txn_markers_request::TRANSACTION_VERSION_FROM {
-            return decode_with_library(Self::API, body, version);
-        }
-        Ok(txn_markers_request::decode(&body)?)
-    }
-
-    fn encode_body(&self, out: &mut BytesMut, version: i16) -> Result<(), EncodeError> {
-        if version < txn_markers_request::TRANSACTION_VERSION_FROM {
-            return encode_with_library(Self::API, self, out, version);
-        }
-        txn_markers_request::encode(self, out);
-        Ok(())
-    }
-}
-
-impl ApiRequest for AddRaftVoterRequest {
-    const API: ApiKey = ApiKey::AddRaftVoter;
-    type Response = AddRaftVoterResponse;
-
-    fn decode_body(body: Bytes, version: i16) -> Result<Self, DecodeError> {
-        if version < raft_voter_request::ACK_FROM {
-            return decode_with_library(Self::API, body, version);
-        }
-        Ok(raft_voter_request::decode(&body)?)
-    }
-
-    fn encode_body(&self, out: &mut BytesMut, version: i16) -> Result<(), EncodeError> {
-        if version < raft_voter_request::ACK_FROM {
-            return encode_with_library(Self::API, self, out, version);
-        }
-        raft_voter_request::encode(self, out);
-        Ok(())
+        Ok(len_with_library(Self::API, self, version)? + flags)
     }
 }
 

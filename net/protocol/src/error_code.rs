@@ -1,4 +1,4 @@
-//! All error codes of Kafka 4.3.
+//! All error codes of Kafka 4.4.
 //!
 //! Generated once from Kafka's `Errors`; a test compares the table with `tests/data/errors.tsv`.
 //! `is_retriable` is true if the code's exception in Kafka's client is retriable.
@@ -30,7 +30,7 @@ macro_rules! error_codes {
                 }
             }
 
-            /// `None` for a number that Kafka 4.3 does not know.
+            /// `None` for a number that Kafka 4.4 does not know.
             pub fn from_code(code: i16) -> Option<ErrorCode> {
                 match code {
                     $($code => Some(ErrorCode::$variant),)*
@@ -200,4 +200,7 @@ error_codes! {
     StreamsInvalidTopologyEpoch = 131, "STREAMS_INVALID_TOPOLOGY_EPOCH", false;
     StreamsTopologyFenced = 132, "STREAMS_TOPOLOGY_FENCED", false;
     ShareSessionLimitReached = 133, "SHARE_SESSION_LIMIT_REACHED", true;
+    GroupDeletionFailed = 134, "GROUP_DELETION_FAILED", false;
+    StreamsTopologyDescriptionUpdateFailed = 135, "STREAMS_TOPOLOGY_DESCRIPTION_UPDATE_FAILED", false;
+    ControllerIdNotRegistered = 136, "CONTROLLER_ID_NOT_REGISTERED", false;
 }

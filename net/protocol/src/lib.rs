@@ -30,6 +30,7 @@ pub mod recovery;
 pub mod store;
 pub mod wire;
 
+mod delete_groups_response;
 mod error_code;
 mod generated;
 mod header;
@@ -38,6 +39,7 @@ mod message;
 mod offset_requests;
 mod raft_voter_request;
 pub mod txn_markers_request;
+pub mod txn_offset_commit;
 
 pub use api::{ApiKey, ApiVersionRange, SUPPORTED, is_served, served_range};
 pub use codec::{

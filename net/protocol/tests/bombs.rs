@@ -279,6 +279,8 @@ fn decode_any(api: ApiKey, version: i16, body: Bytes) {
         ElectLeaders: ElectLeadersRequest;
         DescribeQuorum: DescribeQuorumRequest;
         UpdateFeatures: UpdateFeaturesRequest;
+        StreamsGroupTopologyDescriptionUpdate: StreamsGroupTopologyDescriptionUpdateRequest;
+        UnregisterController: UnregisterControllerRequest;
         UnregisterBroker: UnregisterBrokerRequest;
         AddRaftVoter: AddRaftVoterRequest;
         RemoveRaftVoter: RemoveRaftVoterRequest;

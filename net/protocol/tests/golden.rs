@@ -1,4 +1,4 @@
-//! Round-trips bodies written by Apache Kafka 4.3.1's own serializers, for every supported API,
+//! Round-trips bodies written by Apache Kafka's own serializers, for every supported API,
 //! version and direction (`data/golden.tsv`: API key, version, direction, bytes; two samples each).
 
 use bytes::{Bytes, BytesMut};
@@ -119,6 +119,8 @@ fn what_kafka_wrote_is_read_and_written_again_byte_for_byte() {
             StreamsGroupHeartbeat: StreamsGroupHeartbeatRequest, StreamsGroupHeartbeatResponse;
             StreamsGroupDescribe: StreamsGroupDescribeRequest, StreamsGroupDescribeResponse;
             DescribeShareGroupOffsets: DescribeShareGroupOffsetsRequest, DescribeShareGroupOffsetsResponse;
+            StreamsGroupTopologyDescriptionUpdate: StreamsGroupTopologyDescriptionUpdateRequest, StreamsGroupTopologyDescriptionUpdateResponse;
+            UnregisterController: UnregisterControllerRequest, UnregisterControllerResponse;
             DescribeCluster: DescribeClusterRequest, DescribeClusterResponse;
             DescribeProducers: DescribeProducersRequest, DescribeProducersResponse;
             DescribeTopicPartitions: DescribeTopicPartitionsRequest, DescribeTopicPartitionsResponse;

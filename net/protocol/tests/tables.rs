@@ -1,4 +1,4 @@
-//! Compares this crate's tables with Kafka 4.3.1's (`data/apis.tsv`, `data/errors.tsv`), and checks
+//! Compares this crate's tables with Kafka 4.4.0's (`data/apis.tsv`, `data/errors.tsv`), and checks
 //! the document generated from them.
 
 use protocol::{ErrorCode, SUPPORTED, matrix};
@@ -15,11 +15,11 @@ fn every_error_code_has_kafkas_number_name_and_retriability() {
         })
         .collect();
     assert_eq!(rows, kafka);
-    assert_eq!(rows.len(), 135);
+    assert_eq!(rows.len(), 138);
     for e in ErrorCode::ALL {
         assert_eq!(ErrorCode::from_code(e.code()), Some(*e));
     }
-    assert_eq!(ErrorCode::from_code(134), None);
+    assert_eq!(ErrorCode::from_code(137), None);
 }
 
 #[test]

@@ -14,6 +14,7 @@ use std::time::Duration;
 const PRODUCE: i16 = 12;
 const FETCH: i16 = 12;
 const OFFSETS: i16 = 9;
+const TXN_OFFSETS: i16 = 5;
 /// How long a client waits for a response or a connection, in virtual time.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(20);
 
@@ -77,6 +78,7 @@ impl Connection {
             ApiKey::Produce => PRODUCE,
             ApiKey::Fetch => FETCH,
             ApiKey::OffsetCommit | ApiKey::OffsetFetch => OFFSETS,
+            ApiKey::TxnOffsetCommit => TXN_OFFSETS,
             _ => i16::MAX,
         };
         let served = protocol::served_range(api as i16).expect("only served APIs are called");

@@ -1,7 +1,7 @@
 //! ApiVersions (key 18): the first request of every connection (KIP-35, KIP-511, KIP-584).
 
-use metadata::FormatVersion;
-use protocol::api_versions::{Feature, is_software_name, response};
+use metadata::{FormatVersion, NodeId};
+use protocol::api_versions::{Feature, destination, is_software_name, response};
 use protocol::messages::{ApiVersionsRequest, ApiVersionsResponse};
 use protocol::{ApiKey, ErrorCode};
 use server::Entrance;
@@ -42,6 +42,9 @@ pub async fn handle(ctx: RequestContext, request: ApiVersionsRequest) -> ApiVers
     if ctx.version() >= SOFTWARE_NAME_FROM && !names.iter().all(|name| is_software_name(name)) {
         return ApiVersionsResponse::default().with_error_code(ErrorCode::InvalidRequest.code());
     }
+    if let Err(code) = check_destination(&ctx, &request) {
+        return ApiVersionsResponse::default().with_error_code(code.code());
+    }
     if ctx.version() >= SOFTWARE_NAME_FROM {
         let [name, version] = names.map(|it| it.chars().take(SOFTWARE_CHARS_MAX).collect());
         let _ = ctx.connection.client_software.set((name, version));
@@ -59,4 +62,18 @@ pub async fn handle(ctx: RequestContext, request: ApiVersionsRequest) -> ApiVers
         response.api_keys.retain(|api| !telemetry.contains(&api.api_key));
     }
     response
+}
+
+/// Sends a client back to its bootstrap servers if it meant to reach another node (KIP-1242).
+fn check_destination(ctx: &RequestContext, request: &ApiVersionsRequest) -> Result<(), ErrorCode> {
+    match destination(request) {
+        (None, None) => Ok(()),
+        (Some(cluster_id), Some(id)) => {
+            let view = ctx.metadata();
+            let is_here =
+                cluster_id == view.cluster_id().as_bytes() && view.is_this_node(NodeId(id));
+            if is_here { Ok(()) } else { Err(ErrorCode::RebootstrapRequired) }
+        }
+        (Some(_), None) | (None, Some(_)) => Err(ErrorCode::InvalidRequest),
+    }
 }

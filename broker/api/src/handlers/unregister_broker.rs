@@ -1,12 +1,16 @@
-//! UnregisterBroker (key 64): removes a node that will not return (KIP-631).
+//! UnregisterBroker (key 64; KIP-631) and UnregisterController (key 94; KIP-1312): remove a node
+//! that will not return.
 //!
 //! The node's id can then be reused with a new data directory. Unlike Kafka, Millrace rejects two
 //! cases: a live node, which would keep serving its data, and a metadata voter, whose vote a new
 //! directory with the same id must not inherit (RemoveRaftVoter must come first).
 
 use context::Sharded;
-use metadata::{METADATA_SHARD, NodeId, shard_with_id};
-use protocol::messages::{UnregisterBrokerRequest, UnregisterBrokerResponse};
+use metadata::{Image, METADATA_SHARD, NodeId, shard_with_id};
+use protocol::messages::{
+    UnregisterBrokerRequest, UnregisterBrokerResponse, UnregisterControllerRequest,
+    UnregisterControllerResponse,
+};
 use protocol::{ErrorCode, StrBytes};
 
 use crate::error_codes::KafkaCode;
@@ -17,37 +21,60 @@ pub async fn handle(
     ctx: RequestContext,
     request: UnregisterBrokerRequest,
 ) -> UnregisterBrokerResponse {
-    let cluster = match ctx.cluster(Operation::Alter) {
-        Ok(cluster) => cluster,
-        Err(denied) => {
-            return UnregisterBrokerResponse::default()
-                .with_error_code(denied.code().code())
-                .with_error_message(denied.wire_message());
-        }
-    };
-    let node = NodeId(request.broker_id.0);
-    if let Some((NodeId(of), shard)) = shard_with_id(&cluster.image(), node) {
-        let id = node.0;
+    let id = request.broker_id.0;
+    let objection = |image: &Image| {
+        let (NodeId(of), shard) = shard_with_id(image, NodeId(id))?;
         let message =
             format!("Broker {id} is shard {shard} of node {of}; unregister {of} instead.");
-        return UnregisterBrokerResponse::default()
-            .with_error_code(ErrorCode::InvalidRequest.code())
-            .with_error_message(Some(StrBytes::from_string(message)));
+        Some((ErrorCode::InvalidRequest, message))
+    };
+    let (code, message) = unregister(&ctx, NodeId(id), objection).await;
+    UnregisterBrokerResponse::default().with_error_code(code.code()).with_error_message(message)
+}
+
+/// Handles an UnregisterController request. A node has one registration for both of its roles, and
+/// this request must not remove a broker.
+pub async fn controller(
+    ctx: RequestContext,
+    request: UnregisterControllerRequest,
+) -> UnregisterControllerResponse {
+    let id = request.controller_id;
+    let objection = |image: &Image| match image.nodes.get(&NodeId(id)) {
+        None => {
+            let message = format!("Controller ID {id} is not currently registered.");
+            Some((ErrorCode::ControllerIdNotRegistered, message))
+        }
+        Some(node) => node.is_broker.then(|| {
+            let message = format!(
+                "Node {id} is a broker, and has no separate registration as a controller. To \
+                 remove the whole node, unregister it as a broker."
+            );
+            (ErrorCode::InvalidRequest, message)
+        }),
+    };
+    let (code, message) = unregister(&ctx, NodeId(id), objection).await;
+    UnregisterControllerResponse::default().with_error_code(code.code()).with_error_message(message)
+}
+
+async fn unregister(
+    ctx: &RequestContext,
+    node: NodeId,
+    objection: impl FnOnce(&Image) -> Option<(ErrorCode, String)>,
+) -> (ErrorCode, Option<StrBytes>) {
+    let cluster = match ctx.cluster(Operation::Alter) {
+        Ok(cluster) => cluster,
+        Err(denied) => return (denied.code(), denied.wire_message()),
+    };
+    if let Some((code, message)) = objection(&cluster.image()) {
+        return (code, Some(message.into()));
     }
     let outcome = cluster
         .shard()
         .on(METADATA_SHARD, move |there| async move { there.cluster.voters.unregister(node).await })
         .await;
-    let rejected = match outcome {
-        Ok(Ok(())) => None,
-        Ok(Err(rejection)) => Some((rejection.code(), rejection.to_string())),
-        Err(error) => Some((error.code(), error.to_string())),
-    };
-    let response = UnregisterBrokerResponse::default();
-    match rejected {
-        None => response.with_error_code(ErrorCode::None.code()).with_error_message(None),
-        Some((code, message)) => response
-            .with_error_code(code.code())
-            .with_error_message(Some(StrBytes::from_string(message))),
+    match outcome {
+        Ok(Ok(())) => (ErrorCode::None, None),
+        Ok(Err(rejection)) => (rejection.code(), Some(rejection.to_string().into())),
+        Err(error) => (error.code(), Some(error.to_string().into())),
     }
 }

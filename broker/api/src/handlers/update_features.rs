@@ -24,6 +24,8 @@ const UPGRADE: i8 = 1;
 const UNSAFE_DOWNGRADE: i8 = 3;
 /// Last version whose response has a result per feature.
 const RESULTS_TO: i16 = 1;
+const NO_UPGRADE: &str =
+    "Kafka's feature levels need no upgrade here: Millrace follows millrace.format.version.";
 
 /// Handles an UpdateFeatures request.
 pub async fn handle(ctx: RequestContext, request: UpdateFeaturesRequest) -> UpdateFeaturesResponse {
@@ -101,7 +103,7 @@ fn rejection_reason(
     let reason = match known {
         _ if !is_known_kind => "The controller does not support the given upgrade type.".to_owned(),
         _ if level < 0 => "A feature version cannot be less than 0.".to_owned(),
-        None => "This cluster does not know the feature.".to_owned(),
+        None => format!("This cluster does not know the feature. {NO_UPGRADE}"),
         Some(feature) if level == feature.finalized_level => return None,
         Some(feature) if name == FormatVersion::FEATURE => match level {
             _ if level < feature.finalized_level => "The format cannot be downgraded.".to_owned(),
@@ -109,7 +111,8 @@ fn rejection_reason(
             _ => format!("This node supports versions 1 to {}.", feature.max_level),
         },
         Some(feature) => {
-            format!("This cluster supports only level {} of the feature.", feature.finalized_level)
+            let fixed = feature.finalized_level;
+            format!("This cluster supports only level {fixed} of the feature. {NO_UPGRADE}")
         }
     };
     Some(format!("Invalid update version {level} for feature {name}. {reason}"))

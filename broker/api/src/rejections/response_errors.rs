@@ -226,4 +226,6 @@ layouts! {
         error_code, error_message;
         responses[topic_name] { error_code, error_message; }
     }
+    StreamsGroupTopologyDescriptionUpdateRequest[group_id] { error_code, error_message; }
+    UnregisterControllerRequest { error_code, error_message; }
 }

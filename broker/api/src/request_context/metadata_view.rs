@@ -222,6 +222,11 @@ impl MetadataView<'_> {
         self.ctx.own_broker_id()
     }
 
+    /// Whether `id` is the broker id of this node or of one of its shards.
+    pub fn is_this_node(&self, id: NodeId) -> bool {
+        metadata::shard_with_id(&self.image, id).map_or(id, |(node, _)| node) == self.image.node
+    }
+
     fn wrap<'a>(&'a self, topic: &'a Topic) -> AuthorizedTopic<'a> {
         Authorized(TopicRef { image: &self.image, topic })
     }

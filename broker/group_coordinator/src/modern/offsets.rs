@@ -25,9 +25,10 @@ impl ModernGroup {
         let Some(member) = self.members.get(&request.member_id) else {
             return Err(GroupError::UnknownMemberId);
         };
-        let uses_generations = member.classic.is_some() || is_transactional;
-        // Member epochs arrived in the same version as GROUP_ID_NOT_FOUND.
-        if !uses_generations && !request.supports_group_id_not_found {
+        // Member epochs arrived in the same versions as GROUP_ID_NOT_FOUND.
+        let knows_epochs = request.supports_group_id_not_found;
+        let uses_generations = member.classic.is_some() || (is_transactional && !knows_epochs);
+        if !uses_generations && !knows_epochs {
             return Err(GroupError::UnsupportedVersion);
         }
         let current = self.current(&request.member_id);

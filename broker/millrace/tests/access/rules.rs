@@ -260,6 +260,7 @@ fn newer_groups(rules: &mut Rules) {
     rules.check(describe, 1, message!(ConsumerGroupDescribeRequest, group_ids: vec![id().into()]));
     rules.check(describe, 1, message!(ShareGroupDescribeRequest, group_ids: vec![id().into()]));
     rules.check(describe, 0, message!(StreamsGroupDescribeRequest, group_ids: vec![id().into()]));
+    rules.check(read, 0, message!(StreamsGroupTopologyDescriptionUpdateRequest, group_id: id()));
     rules.check(read, 1, message!(ShareFetchRequest, group_id: Some(id().into())));
     rules.check(read, 1, message!(ShareAcknowledgeRequest, group_id: Some(id().into())));
     let mut request = message!(DescribeShareGroupOffsetsRequest, groups: vec![Default::default()]);
@@ -309,6 +310,7 @@ fn cluster(rules: &mut Rules) {
     rules.check(alter, 2, ElectLeadersRequest::default());
     rules.check(alter, 2, UpdateFeaturesRequest::default());
     rules.check(alter, 0, message!(UnregisterBrokerRequest, broker_id: BrokerId(9)));
+    rules.check(alter, 0, message!(UnregisterControllerRequest, controller_id: 9));
     rules.check(alter, 0, AddRaftVoterRequest::default());
     rules.check(alter, 0, RemoveRaftVoterRequest::default());
 }

@@ -36,17 +36,37 @@ fn an_unknown_api_versions_version_gets_a_supported_one_to_retry_with() {
     let (_data, node) = fresh(&[]);
     let mut stream = stream_to(&node);
     let rejected = ask_versions(&mut stream, 9, &[0, 2, b'a', 2, b'1', 0]);
-    // correlation id, UNSUPPORTED_VERSION, one API: ApiVersions from 0 to 4, and nothing of later
+    // correlation id, UNSUPPORTED_VERSION, one API: ApiVersions from 0 to 5, and nothing of later
     // versions
-    assert_eq!(rejected, [0, 0, 0, 7, 0, 35, 0, 0, 0, 1, 0, 18, 0, 0, 0, 4]);
+    assert_eq!(rejected, [0, 0, 0, 7, 0, 35, 0, 0, 0, 1, 0, 18, 0, 0, 0, 5]);
     let highest = rejected[15];
-    // an empty list of tags of the header, two names, an empty list of tags
-    let served = ask_versions(&mut stream, highest, &[0, 2, b'a', 2, b'1', 0]);
+    // an empty list of tags of the header, two names, no cluster id, node id -1, an empty list of tags
+    let served =
+        ask_versions(&mut stream, highest, &[0, 2, b'a', 2, b'1', 0, 255, 255, 255, 255, 0]);
     // The version is flexible, but the header has no tagged fields: the error code follows the
     // correlation id.
     // The two telemetry APIs are advertised only while a subscription exists.
     let advertised = SUPPORTED.len() as u8 - 2;
     assert_eq!(served[..7], [0, 0, 0, 7, 0, 0, advertised + 1]);
+}
+
+#[test]
+fn a_client_that_means_another_cluster_or_node_must_bootstrap_again() {
+    let (_data, node) = fresh(&[]);
+    let metadata = node.connect().call(&MetadataRequest::default()).expect("a response");
+    let (cluster, id) = (metadata.cluster_id.as_deref(), metadata.brokers[0].node_id.0);
+    for (cluster, id, expected) in [
+        (cluster, id, ErrorCode::None),
+        (cluster, id + 1, ErrorCode::RebootstrapRequired),
+        (Some("other"), id, ErrorCode::RebootstrapRequired),
+        (cluster, -1, ErrorCode::InvalidRequest),
+        (None, id, ErrorCode::InvalidRequest),
+    ] {
+        let names = [0, 2, b'a', 2, b'1', cluster.map_or(0, |it| it.len() as u8 + 1)];
+        let rest = [&names, cluster.unwrap_or_default().as_bytes(), &id.to_be_bytes(), &[0]];
+        let response = ask_versions(&mut stream_to(&node), 5, &rest.concat());
+        assert_eq!(response[4..6], expected.code().to_be_bytes(), "{cluster:?} {id}");
+    }
 }
 
 #[test]
@@ -79,7 +99,7 @@ fn unstable_versions_and_telemetry_apis_are_not_advertised() {
         let found = response.api_keys.iter().find(|api| api.api_key == key)?;
         Some((found.min_version, found.max_version))
     };
-    assert_eq!(range(22), Some((0, 5)), "InitProducerId 6 is unstable in Kafka 4.3");
+    assert_eq!(range(22), Some((0, 5)), "InitProducerId 6 is unstable in Kafka 4.4");
     assert_eq!((range(71), range(72)), (None, None), "clients would push their metrics");
     assert_eq!(range(0), Some((0, 13)), "librdkafka compresses only if 0 is there");
 }

@@ -1,4 +1,4 @@
-//! The schemas of all requests that Kafka 4.3.1's broker listener accepts, one row per range of
+//! The schemas of all requests that Kafka 4.4.0's broker listener accepts, one row per range of
 //! versions with the same layout: API key, first version, last version, fields.
 //! [`super::schema`] defines the notation.
 //!
@@ -89,6 +89,7 @@ pub(super) const REQUESTS: &[(i16, i16, i16, &str)] = &[
     // ApiVersions
     (18, 0, 2, ""),
     (18, 3, 4, "cc{}"),
+    (18, 5, 5, "ccC4{}"),
     // CreateTopics
     (19, 2, 4, "[112;s42[56;4[4;4]][88;sS]]4b"),
     (19, 5, 7, "<112;c42<56;4<4;4>{}><88;cC{}>{}>4b{}"),
@@ -122,9 +123,10 @@ pub(super) const REQUESTS: &[(i16, i16, i16, &str)] = &[
     (27, 1, 1, "<64;82b<80;c<4;4>{}>4{}>{}"),
     (27, 2, 2, "<64;82b<80;c<4;4>{}>41{}>{}"),
     // TxnOffsetCommit
-    (28, 0, 1, "ss82[80;s[72;48S]]"),
-    (28, 2, 2, "ss82[80;s[72;484S]]"),
-    (28, 3, 5, "cc824cC<80;c<72;484C{}>{}>{}"),
+    (28, 0, 1, "ss82[96;s[72;48S]]"),
+    (28, 2, 2, "ss82[96;s[72;484S]]"),
+    (28, 3, 5, "cc824cC<96;c<72;484C{}>{}>{}"),
+    (28, 6, 6, "cc824cC<96;U<72;484C{}>{}>{}"),
     // DescribeAcls
     (29, 1, 1, "1S1SS11"),
     (29, 2, 3, "1C1CC11{}"),
@@ -168,7 +170,7 @@ pub(super) const REQUESTS: &[(i16, i16, i16, &str)] = &[
     (41, 2, 3, "?<88;cc{}>{}"),
     // DeleteGroups
     (42, 0, 1, "[32;s]"),
-    (42, 2, 2, "<32;c>{}"),
+    (42, 2, 3, "<32;c>{}"),
     // ElectLeaders
     (43, 0, 0, "?[80;s[4;4]]4"),
     (43, 1, 1, "1?[80;s[4;4]]4"),
@@ -253,13 +255,18 @@ pub(super) const REQUESTS: &[(i16, i16, i16, &str)] = &[
     // ReadShareGroupStateSummary
     (87, 0, 1, "c<64;U<32;44{}>{}>{}"),
     // StreamsGroupHeartbeat
-    (88, 0, 0, "cc44CC4?(4<200;c<32;c><32;c><88;c42<88;cc{}>{}><32;c><88;c42<88;cc{}>{}><96;<2;2><2;2><2;2>{}>{}>{})?<80;c<4;4>{}>?<80;c<4;4>{}>?<80;c<4;4>{}>C?(cH{})?<88;cc{}>?<72;c48{}>?<72;c48{}>b{}"),
+    (88, 0, 1, "cc44CC4?(4<200;c<32;c><32;c><88;c42<88;cc{}>{}><32;c><88;c42<88;cc{}>{}><96;<2;2><2;2><2;2>{}>{}>{})?<80;c<4;4>{}>?<80;c<4;4>{}>?<80;c<4;4>{}>C?(cH{})?<88;cc{}>?<72;c48{}>?<72;c48{}>b{}"),
     // StreamsGroupDescribe
     (89, 0, 0, "<32;c>b{}"),
+    (89, 1, 1, "<32;c>bb{}"),
     // DescribeShareGroupOffsets
     (90, 0, 1, "<80;c?<80;c<4;4>{}>{}>{}"),
     // AlterShareGroupOffsets
     (91, 0, 0, "c<80;c<40;48{}>{}>{}"),
     // DeleteShareGroupOffsets
     (92, 0, 0, "c<56;c{}>{}"),
+    // StreamsGroupTopologyDescriptionUpdate
+    (93, 0, 0, "cc4(<80;c<168;c1<32;c>C<32;c><32;c>{}>{}><360;(c1<32;c>C<32;c><32;c>{})(c1<32;c>C<32;c><32;c>{}){}>{}){}"),
+    // UnregisterController
+    (94, 0, 0, "4{}"),
 ];

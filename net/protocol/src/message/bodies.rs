@@ -48,6 +48,9 @@ bodies! {
     StreamsGroupHeartbeat, StreamsGroupHeartbeatRequest, StreamsGroupHeartbeatResponse;
     StreamsGroupDescribe, StreamsGroupDescribeRequest, StreamsGroupDescribeResponse;
     DescribeShareGroupOffsets, DescribeShareGroupOffsetsRequest, DescribeShareGroupOffsetsResponse;
+    StreamsGroupTopologyDescriptionUpdate, StreamsGroupTopologyDescriptionUpdateRequest,
+        StreamsGroupTopologyDescriptionUpdateResponse;
+    UnregisterController, UnregisterControllerRequest, UnregisterControllerResponse;
 }
 
 /// Encodes the response to `header` as the chunks of one frame, without copying the records.

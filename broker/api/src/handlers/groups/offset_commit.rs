@@ -15,7 +15,7 @@ use protocol::messages::offset_commit_response::{
     OffsetCommitResponsePartition, OffsetCommitResponseTopic,
 };
 use protocol::messages::{OffsetCommitRequest, OffsetCommitResponse, TopicName};
-use protocol::{ErrorCode, Uuid};
+use protocol::{ErrorCode, Uuid, txn_offset_commit};
 use runtime::task::yield_if_slice_used;
 
 use super::convert::{nullable_text, text, topic_name, unexpected_response};
@@ -48,7 +48,11 @@ pub(super) async fn commit(
         }
     };
     let (version, view) = (ctx.version(), ctx.metadata());
-    let by_id = version >= TOPIC_IDS_FROM;
+    let (topic_ids_from, not_found_from) = match transaction {
+        Some(_) => (txn_offset_commit::TOPIC_IDS_FROM, txn_offset_commit::TOPIC_IDS_FROM),
+        None => (TOPIC_IDS_FROM, GROUP_ID_NOT_FOUND_FROM),
+    };
+    let by_id = version >= topic_ids_from;
     let mut rejected = Merged::new(by_id);
     let mut queries = Vec::new();
     for topic in &request.topics {
@@ -67,7 +71,7 @@ pub(super) async fn commit(
         instance_id: nullable_text(&request.group_instance_id),
         retention_time_ms: Some(retention_ms)
             .filter(|ms| RETENTION_VERSIONS.contains(&version) && *ms != -1),
-        supports_group_id_not_found: version >= GROUP_ID_NOT_FOUND_FROM,
+        supports_group_id_not_found: version >= not_found_from,
         topics: queries,
     };
     let submitted = match transaction {

@@ -13,6 +13,7 @@ use protocol::messages::txn_offset_commit_response::{
     TxnOffsetCommitResponsePartition, TxnOffsetCommitResponseTopic,
 };
 use protocol::messages::{OffsetCommitRequest, TxnOffsetCommitRequest, TxnOffsetCommitResponse};
+use protocol::txn_offset_commit::{TOPIC_IDS_FROM, set_topic_ids, topic_ids};
 
 use super::convert::text;
 use super::offset_commit::{commit, reject};
@@ -32,12 +33,13 @@ pub async fn handle(
     request: TxnOffsetCommitRequest,
 ) -> TxnOffsetCommitResponse {
     let version = ctx.version();
+    let topics = request.topics.into_iter().zip(topic_ids(&request.unknown_tagged_fields));
     let offsets = OffsetCommitRequest::default()
         .with_group_id(request.group_id)
         .with_generation_id_or_member_epoch(request.generation_id)
         .with_member_id(request.member_id)
         .with_group_instance_id(request.group_instance_id)
-        .with_topics(request.topics.into_iter().map(request_topic).collect());
+        .with_topics(topics.map(|(topic, id)| request_topic(topic).with_topic_id(id)).collect());
     let topics = match ctx.transactional_id(Operation::Write, &request.transactional_id) {
         Ok(id) => {
             let transaction = TransactionRef {
@@ -49,8 +51,11 @@ pub async fn handle(
         }
         Err(denied) => offsets.topics.iter().map(|topic| reject(topic, denied.code())).collect(),
     };
-    let topics = topics.into_iter().map(|topic| response_topic(topic, version));
-    TxnOffsetCommitResponse::default().with_topics(topics.collect())
+    let mut response = TxnOffsetCommitResponse::default();
+    if version >= TOPIC_IDS_FROM {
+        set_topic_ids(&mut response.unknown_tagged_fields, topics.iter().map(|it| it.topic_id));
+    }
+    response.with_topics(topics.into_iter().map(|topic| response_topic(topic, version)).collect())
 }
 
 fn request_topic(topic: TxnOffsetCommitRequestTopic) -> OffsetCommitRequestTopic {

@@ -132,7 +132,10 @@ public final class Access {
         Set<ApiMessageType> advertised() throws IOException {
             ByteBuffer response = admin.exchange(API_VERSIONS, (short) 0, new byte[0]).body();
             Set<ApiMessageType> apis = EnumSet.noneOf(ApiMessageType.class);
-            values(API_VERSIONS.responseSchemas()[0].read(response), "api_key").forEach(key -> apis.add(fromApiKey((Short) key)));
+            // These jars cannot encode the APIs of later releases.
+            values(API_VERSIONS.responseSchemas()[0].read(response), "api_key")
+                .filter(key -> org.apache.kafka.common.protocol.ApiKeys.hasId((Short) key))
+                .forEach(key -> apis.add(fromApiKey((Short) key)));
             return apis;
         }
 

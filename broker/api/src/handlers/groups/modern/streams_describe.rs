@@ -1,18 +1,27 @@
-//! StreamsGroupDescribe (key 89; KIP-1071).
+//! StreamsGroupDescribe (key 89; KIP-1071) and StreamsGroupTopologyDescriptionUpdate (key 93;
+//! KIP-1331). Like Kafka without a plugin, Millrace stores no descriptions of topologies.
 
 use std::sync::Arc;
 
 use group_coordinator::{GroupType, InternalTopic, MemberDescription, TaskRole, Units};
+use protocol::ErrorCode;
 use protocol::messages::streams_group_describe_response::{
     Assignment, DescribedGroup, Endpoint, KeyValue, Member, Subtopology, TaskIds, TopicInfo,
     Topology,
 };
-use protocol::messages::{GroupId, StreamsGroupDescribeRequest, StreamsGroupDescribeResponse};
+use protocol::messages::{
+    GroupId, StreamsGroupDescribeRequest, StreamsGroupDescribeResponse,
+    StreamsGroupTopologyDescriptionUpdateRequest, StreamsGroupTopologyDescriptionUpdateResponse,
+};
 
 use super::calls::{self, Failure};
 use super::streams_heartbeat::task_lists;
 use crate::handlers::groups::convert::{distinct, nullable_wire, query_each, wire};
-use crate::request_context::RequestContext;
+use crate::request_context::{Operation, RequestContext};
+
+/// Values of `TopologyDescriptionStatus`.
+const NOT_REQUESTED: i8 = 0;
+const NOT_STORED: i8 = 1;
 
 /// Handles a StreamsGroupDescribe request.
 pub async fn handle(
@@ -20,6 +29,7 @@ pub async fn handle(
     request: StreamsGroupDescribeRequest,
 ) -> StreamsGroupDescribeResponse {
     let with_operations = request.include_authorized_operations;
+    let status = if request.include_topology_description { NOT_STORED } else { NOT_REQUESTED };
     let describe = async |id: Arc<str>| {
         let response = DescribedGroup::default().with_group_id(wire(&id));
         match calls::describe(&ctx, &id, GroupType::Streams).await {
@@ -30,6 +40,8 @@ pub async fn handle(
                 topology: group.topology.as_ref().map(topology),
                 members: group.members.iter().map(member).collect(),
                 authorized_operations: calls::operations(&ctx, &id, with_operations),
+                topology_description_status: status,
+                assignor_name: Some(wire(&group.assignor)),
                 ..response
             },
             Err(Failure { code, message }) => {
@@ -39,6 +51,22 @@ pub async fn handle(
     };
     let ids: Vec<GroupId> = request.group_ids.into_iter().map(GroupId).collect();
     StreamsGroupDescribeResponse::default().with_groups(query_each(distinct(&ids), describe).await)
+}
+
+/// Rejects a description. Clients send one only if a heartbeat asks for it, which none does.
+pub async fn update(
+    ctx: RequestContext,
+    request: StreamsGroupTopologyDescriptionUpdateRequest,
+) -> StreamsGroupTopologyDescriptionUpdateResponse {
+    let Failure { code, message } = match ctx.group(Operation::Read, &request.group_id) {
+        Ok(_) => {
+            Failure::new(ErrorCode::UnsupportedVersion, "Topology descriptions are not stored.")
+        }
+        Err(denied) => denied.into(),
+    };
+    StreamsGroupTopologyDescriptionUpdateResponse::default()
+        .with_error_code(code)
+        .with_error_message(message)
 }
 
 fn topology(topology: &group_coordinator::Topology) -> Topology {
@@ -66,6 +94,7 @@ fn member(member: &MemberDescription) -> Member {
     Member {
         member_id: wire(&member.member_id),
         member_epoch: member.member_epoch,
+        instance_id: nullable_wire(&metadata.instance_id),
         rack_id: nullable_wire(&metadata.rack_id),
         client_id: wire(&metadata.client_id),
         client_host: wire(&metadata.client_host),

@@ -24,6 +24,10 @@ use crate::request_context::RequestContext;
 
 /// How long a heartbeat waits for topic creation. The next heartbeat tries again.
 const CREATE_TIMEOUT: Duration = Duration::from_secs(2);
+/// First version whose clients report the offsets of their tasks, which the assignor does not use.
+const TASK_OFFSETS_FROM: i16 = 1;
+/// Kafka's default. With 0, clients would report those offsets in every heartbeat.
+const TASK_OFFSET_INTERVAL_MS: i32 = 60_000;
 
 /// Handles a StreamsGroupHeartbeat request.
 pub async fn handle(
@@ -44,7 +48,8 @@ pub async fn handle(
             detail.extend(create_internal_topics(&ctx, &streams.missing_topics).await);
         }
     }
-    convert_response(*member)
+    let interval_ms = if ctx.version() >= TASK_OFFSETS_FROM { TASK_OFFSET_INTERVAL_MS } else { 0 };
+    convert_response(*member).with_task_offset_interval_ms(interval_ms)
 }
 
 fn convert_request(
@@ -52,9 +57,6 @@ fn convert_request(
     request: StreamsGroupHeartbeatRequest,
 ) -> Result<GroupHeartbeatRequest, Failure> {
     let invalid = |message| Err(Failure::new(ErrorCode::InvalidRequest, message));
-    if request.task_offsets.is_some() || request.task_end_offsets.is_some() {
-        return invalid("Task offsets are not supported.");
-    }
     let owned = match [request.active_tasks, request.standby_tasks, request.warmup_tasks] {
         [None, None, None] => None,
         [_, _, Some(warmup)] if !warmup.is_empty() => {
