@@ -6,6 +6,7 @@ use crate::clients::{CLIENTS, Client, java_program};
 use crate::jars::Jars;
 use crate::node::Brokers;
 use crate::outcome::{Kind, Outcome, Report};
+use crate::program::Program;
 use crate::scenarios::{self, Bench};
 use crate::{
     cluster_tools, debezium, differential, exactly_once, failover, group_protocols, matrix,
@@ -40,6 +41,11 @@ const NEXT_RELEASE: Suite = Suite::List {
     name: "next-release",
     title: "Tools, consumers and Streams of Kafka 4.4.0",
     run: crate::next_release::run,
+};
+const NEXT_CLIENTS: Suite = Suite::List {
+    name: "next-release-clients",
+    title: "Java client and exactly once with Kafka 4.4.0",
+    run: crate::next_release::run_clients,
 };
 
 /// Suites for a single node: its segment files and the everyday tools.
@@ -79,7 +85,7 @@ const LISTS: [Suite; 12] = [
 ];
 
 /// Suites for a cluster.
-const CLUSTER_LISTS: [Suite; 4] = [
+const CLUSTER_LISTS: [Suite; 5] = [
     EXACTLY_ONCE,
     Suite::List { name: "millrace-client", title: "`millrace` as a client", run: own_client::run },
     Suite::List {
@@ -91,6 +97,11 @@ const CLUSTER_LISTS: [Suite; 4] = [
         name: "cluster-tools",
         title: "Apache Kafka's tools for clusters",
         run: cluster_tools::run,
+    },
+    Suite::List {
+        name: "next-release-cluster",
+        title: "Kafka 4.4.0's tools for clusters",
+        run: crate::next_release::run_cluster_tools,
     },
 ];
 
@@ -114,7 +125,8 @@ impl Suite {
             Suite::Client(client) => {
                 let title = client.full_title().unwrap_or_else(|_| client.title.to_owned());
                 let mut report = Report::new(client.name, &title, Kind::Client);
-                let done = run_client(client, suites, &mut report);
+                let program = client.install(&suites.cache);
+                let done = program.and_then(|it| run_client(client, it, suites, &mut report));
                 (report, done)
             }
             Suite::List { name, title, run } => {
@@ -130,8 +142,12 @@ impl Suite {
     }
 }
 
-fn run_client(client: &Client, suites: &Suites, report: &mut Report) -> Result<()> {
-    let program = client.install(&suites.cache)?;
+pub fn run_client(
+    client: &Client,
+    program: Program,
+    suites: &Suites,
+    report: &mut Report,
+) -> Result<()> {
     let mut node = suites.brokers.fresh()?;
     let fallback = java_program(&suites.jars);
     scenarios::run(&Bench { client, program: &program, fallback: &fallback, node: &node }, report);
@@ -146,8 +162,8 @@ fn run_client(client: &Client, suites: &Suites, report: &mut Report) -> Result<(
 fn chosen(args: &Args) -> Vec<Suite> {
     // Start the lists first: they take the longest.
     let lists = if args.nodes > 1 { CLUSTER_LISTS.to_vec() } else { LISTS.to_vec() };
-    let lists = lists.into_iter().chain([GROUP_PROTOCOLS, SHARE_GROUPS]);
-    let lists = lists.chain((args.nodes == 1).then_some(NEXT_RELEASE));
+    let lists =
+        lists.into_iter().chain([GROUP_PROTOCOLS, SHARE_GROUPS, NEXT_RELEASE, NEXT_CLIENTS]);
     let all = lists.into_iter().chain(CLIENTS.iter().map(Suite::Client));
     all.filter(|suite| {
         args.only.is_empty() || args.only.iter().any(|only| suite.name().contains(only.as_str()))
