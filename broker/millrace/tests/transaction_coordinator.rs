@@ -270,8 +270,16 @@ fn offsets_are_committed_by_topic_id_with_the_errors_of_member_epochs() {
         .with_topic_partitions(Some(Vec::new()));
     let epoch = call(to, &join, 1).member_epoch;
     assert_eq!(commit(to, id, 9), ErrorCode::StaleMemberEpoch);
-    for (version, error) in [(5, ErrorCode::IllegalGeneration), (6, ErrorCode::UnknownTopicId)] {
-        assert_eq!(known(call(to, &by_name(9), version).topics[0].partitions[0].error_code), error);
+    let mut unknown = by_name(epoch);
+    assert!(unknown.encode_body(&mut Default::default(), 6).is_err(), "the name would be lost");
+    set_topic_ids(&mut unknown.unknown_tagged_fields, [protocol::Uuid::from_u128(9)]);
+    // `call` chooses a version with names for a request without ids.
+    for (request, error) in [
+        (unknown, ErrorCode::UnknownTopicId),
+        (by_name(9), ErrorCode::IllegalGeneration),
+        (by_name(epoch).with_topics(producer.offset_request(6).topics), OK),
+    ] {
+        assert_eq!(known(to.call(&request).unwrap().topics[0].partitions[0].error_code), error);
     }
     assert_eq!(commit(to, id, epoch), OK);
     producer.end(to, true).expect("the commit");

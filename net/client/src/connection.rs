@@ -134,7 +134,7 @@ impl Connection {
         common.ok_or_else(|| ClientError::not_served(&self.address, api))
     }
 
-    /// Sends a request in the highest common version and waits for its response.
+    /// Sends a request in the highest common version that can express it, and returns the response.
     pub fn call<T: ApiRequest>(&mut self, request: &T) -> Result<T::Response, ClientError> {
         self.call_up_to(request, i16::MAX)
     }
@@ -145,7 +145,7 @@ impl Connection {
         request: &T,
         limit: i16,
     ) -> Result<T::Response, ClientError> {
-        let version = self.version_up_to(T::API, limit)?;
+        let version = self.version_up_to(T::API, limit.min(request.version_max()))?;
         let header = self.header(T::API, version);
         let response = self.exchange(&header, &[protocol::encode_request(&header, request)?])?;
         Ok(protocol::decode_response(response, version)?.1)

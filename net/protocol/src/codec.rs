@@ -39,6 +39,11 @@ pub trait ApiRequest: Sized {
     const API: ApiKey;
     type Response: ApiResponse;
 
+    /// The highest version that can express this request.
+    fn version_max(&self) -> i16 {
+        i16::MAX
+    }
+
     /// Decodes a body that passed the guard.
     fn decode_body(body: Bytes, version: i16) -> Result<Self, DecodeError>;
     fn encode_body(&self, out: &mut BytesMut, version: i16) -> Result<(), EncodeError>;
@@ -102,10 +107,14 @@ fn len_with_library<T: Encodable>(
 }
 
 /// The items that both traits share. The brackets name a module of this crate, its constant for
-/// the first version that it handles, and its two functions.
+/// the first version that it handles, its two functions, and any `version_max` of a request.
 macro_rules! body {
-    ($api:ident $([$module:ident: $from:ident, $decode:ident, $encode:ident])?) => {
+    ($api:ident $([$module:ident: $from:ident, $decode:ident, $encode:ident $(, $max:ident)?])?) => {
         const API: ApiKey = ApiKey::$api;
+
+        $($(fn version_max(&self) -> i16 {
+            crate::$module::$max(self)
+        })?)?
 
         fn decode_body(body: Bytes, version: i16) -> Result<Self, DecodeError> {
             $(if version >= crate::$module::$from {
@@ -116,6 +125,10 @@ macro_rules! body {
 
         fn encode_body(&self, out: &mut BytesMut, version: i16) -> Result<(), EncodeError> {
             $(if version >= crate::$module::$from {
+                $(if version > crate::$module::$max(self) {
+                    let reason = "the request lacks a field that this version requires".to_owned();
+                    return Err(EncodeError { api: Self::API, version, reason });
+                })?
                 crate::$module::$encode(self, out);
                 return Ok(());
             })?
@@ -173,7 +186,9 @@ messages! {
     AddOffsetsToTxn, AddOffsetsToTxnRequest, AddOffsetsToTxnResponse;
     EndTxn, EndTxnRequest, EndTxnResponse;
     TxnOffsetCommit,
-        TxnOffsetCommitRequest[txn_offset_commit: TOPIC_IDS_FROM, decode_request, encode_request],
+        TxnOffsetCommitRequest[
+            txn_offset_commit: TOPIC_IDS_FROM, decode_request, encode_request, version_max
+        ],
         TxnOffsetCommitResponse[txn_offset_commit: TOPIC_IDS_FROM, decode_response, encode_response];
     DescribeTransactions, DescribeTransactionsRequest, DescribeTransactionsResponse;
     ListTransactions, ListTransactionsRequest, ListTransactionsResponse;

@@ -38,6 +38,12 @@ pub fn set_topic_ids(fields: &mut Fields, ids: impl IntoIterator<Item = Uuid>) {
     fields.insert(TOPIC_IDS_TAG, ids.into_iter().flat_map(Uuid::into_bytes).collect());
 }
 
+/// Unless every topic has an id, a request needs a version with names.
+pub(crate) fn version_max(request: &TxnOffsetCommitRequest) -> i16 {
+    let id_bytes = request.unknown_tagged_fields.get(&TOPIC_IDS_TAG).map_or(0, Bytes::len);
+    if id_bytes < request.topics.len() * size_of::<Uuid>() { TOPIC_IDS_FROM - 1 } else { i16::MAX }
+}
+
 pub(crate) fn decode_request(body: &Bytes) -> Result<TxnOffsetCommitRequest, WireError> {
     let string = |s: &[u8]| str_bytes(body.slice_ref(s));
     let mut r = Reader::new(body);

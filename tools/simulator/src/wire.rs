@@ -14,7 +14,6 @@ use std::time::Duration;
 const PRODUCE: i16 = 12;
 const FETCH: i16 = 12;
 const OFFSETS: i16 = 9;
-const TXN_OFFSETS: i16 = 5;
 /// How long a client waits for a response or a connection, in virtual time.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(20);
 
@@ -61,7 +60,7 @@ impl Connection {
         version_max: i16,
     ) -> Result<T::Response, Lost> {
         let mut header = self.header(T::API);
-        header.api_version = header.api_version.min(version_max);
+        header.api_version = header.api_version.min(version_max).min(request.version_max());
         let frame = protocol::encode_request(&header, request)
             .unwrap_or_else(|cause| panic!("{:?} cannot be encoded: {cause}", T::API));
         self.send(vec![frame]).await?;
@@ -78,7 +77,6 @@ impl Connection {
             ApiKey::Produce => PRODUCE,
             ApiKey::Fetch => FETCH,
             ApiKey::OffsetCommit | ApiKey::OffsetFetch => OFFSETS,
-            ApiKey::TxnOffsetCommit => TXN_OFFSETS,
             _ => i16::MAX,
         };
         let served = protocol::served_range(api as i16).expect("only served APIs are called");
