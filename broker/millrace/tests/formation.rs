@@ -107,11 +107,11 @@ fn dedicated_controllers_vote_and_get_neither_clients_nor_replicas() {
     });
     let unregister = |controller_id| {
         let request = UnregisterControllerRequest { controller_id };
-        ErrorCode::from_code(connect(&others[0]).call(&request).unwrap().error_code).unwrap()
+        connect(&others[0]).call(&request).unwrap().error_code
     };
-    assert_eq!([1, 4].map(unregister), [ErrorCode::InvalidRequest; 2]);
+    assert_eq!([1, 4].map(unregister), [ErrorCode::InvalidRequest.code(); 2]);
     voting.remove(0).kill();
-    for expected in [ErrorCode::None, ErrorCode::ControllerIdNotRegistered] {
+    for expected in [0, ErrorCode::CONTROLLER_ID_NOT_REGISTERED] {
         eventually("node 3 is unregistered", || (unregister(3) == expected).then_some(()));
     }
 }

@@ -1,6 +1,6 @@
 //! Code as a user of the first release may have written it. A new variant or field breaks its build.
 
-use crate::{ClientError, Group, GroupDescription};
+use crate::{ClientError, ErrorCode, Group, GroupDescription};
 
 fn concerns_the_connection(error: &ClientError) -> bool {
     use ClientError::*;
@@ -26,4 +26,10 @@ fn groups_have_the_released_fields() {
     let (members, offsets) = (Vec::new(), Vec::new());
     let it = GroupDescription { id, state, protocol_type, protocol, members, offsets };
     assert_eq!(Group { id: it.id, protocol_type: it.protocol_type, state: it.state }.id, "g");
+}
+
+/// `ALL` lists every variant, so this stands for a `match` without a wildcard.
+#[test]
+fn error_codes_have_the_released_variants() {
+    assert!(ErrorCode::ALL.iter().map(|it| it.code()).eq(-1..=133));
 }

@@ -211,7 +211,7 @@ impl ErrorCode {
 
     /// Kafka's name, such as `TOPIC_AUTHORIZATION_FAILED`; `None` for a code of a later Kafka.
     pub fn name(self) -> Option<&'static str> {
-        Code::from_code(self.0).map(Code::name)
+        Code::name_of(self.0)
     }
 
     /// As in Kafka's client, a code that is not known counts as UNKNOWN_SERVER_ERROR.

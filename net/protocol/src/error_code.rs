@@ -2,6 +2,8 @@
 //!
 //! Generated once from Kafka's `Errors`; a test compares the table with `tests/data/errors.tsv`.
 //! `is_retriable` is true if the code's exception in Kafka's client is retriable.
+//!
+//! The `client` library has released [`ErrorCode`] as an exhaustive enum, so it gets no new variant.
 
 macro_rules! error_codes {
     ($($variant:ident = $code:literal, $name:literal, $retriable:literal;)*) => {
@@ -30,7 +32,7 @@ macro_rules! error_codes {
                 }
             }
 
-            /// `None` for a number that Kafka 4.4 does not know.
+            /// `None` for a number that Kafka 4.3 does not know.
             pub fn from_code(code: i16) -> Option<ErrorCode> {
                 match code {
                     $($code => Some(ErrorCode::$variant),)*
@@ -42,6 +44,19 @@ macro_rules! error_codes {
 }
 
 impl ErrorCode {
+    /// The number of a code of Kafka 4.4, which has no variant.
+    pub const CONTROLLER_ID_NOT_REGISTERED: i16 = 136;
+
+    /// Kafka's name for a number, also for the codes without a variant, of which none is retriable.
+    pub fn name_of(code: i16) -> Option<&'static str> {
+        match code {
+            134 => Some("GROUP_DELETION_FAILED"),
+            135 => Some("STREAMS_TOPOLOGY_DESCRIPTION_UPDATE_FAILED"),
+            Self::CONTROLLER_ID_NOT_REGISTERED => Some("CONTROLLER_ID_NOT_REGISTERED"),
+            _ => Self::from_code(code).map(Self::name),
+        }
+    }
+
     /// The number on the wire.
     pub const fn code(self) -> i16 {
         self as i16
@@ -200,7 +215,4 @@ error_codes! {
     StreamsInvalidTopologyEpoch = 131, "STREAMS_INVALID_TOPOLOGY_EPOCH", false;
     StreamsTopologyFenced = 132, "STREAMS_TOPOLOGY_FENCED", false;
     ShareSessionLimitReached = 133, "SHARE_SESSION_LIMIT_REACHED", true;
-    GroupDeletionFailed = 134, "GROUP_DELETION_FAILED", false;
-    StreamsTopologyDescriptionUpdateFailed = 135, "STREAMS_TOPOLOGY_DESCRIPTION_UPDATE_FAILED", false;
-    ControllerIdNotRegistered = 136, "CONTROLLER_ID_NOT_REGISTERED", false;
 }

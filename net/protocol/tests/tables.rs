@@ -5,8 +5,9 @@ use protocol::{ErrorCode, SUPPORTED, matrix};
 
 #[test]
 fn every_error_code_has_kafkas_number_name_and_retriability() {
-    let rows: Vec<(i16, String, bool)> =
-        ErrorCode::ALL.iter().map(|e| (e.code(), e.name().to_owned(), e.is_retriable())).collect();
+    let is_retriable = |code| ErrorCode::from_code(code).is_some_and(ErrorCode::is_retriable);
+    let row = |code| Some((code, ErrorCode::name_of(code)?.to_owned(), is_retriable(code)));
+    let rows: Vec<(i16, String, bool)> = (i16::MIN..=i16::MAX).filter_map(row).collect();
     let kafka: Vec<(i16, String, bool)> = include_str!("data/errors.tsv")
         .lines()
         .map(|line| {
@@ -19,7 +20,8 @@ fn every_error_code_has_kafkas_number_name_and_retriability() {
     for e in ErrorCode::ALL {
         assert_eq!(ErrorCode::from_code(e.code()), Some(*e));
     }
-    assert_eq!(ErrorCode::from_code(137), None);
+    assert_eq!(ErrorCode::from_code(134), None);
+    assert!(ErrorCode::ALL.is_sorted());
 }
 
 #[test]

@@ -22,14 +22,14 @@ pub async fn handle(
     request: UnregisterBrokerRequest,
 ) -> UnregisterBrokerResponse {
     let id = request.broker_id.0;
-    let objection = |image: &Image| {
-        let (NodeId(of), shard) = shard_with_id(image, NodeId(id))?;
+    let check = |image: &Image| {
+        let Some((NodeId(of), shard)) = shard_with_id(image, NodeId(id)) else { return Ok(()) };
         let message =
             format!("Broker {id} is shard {shard} of node {of}; unregister {of} instead.");
-        Some((ErrorCode::InvalidRequest, message))
+        Err((ErrorCode::InvalidRequest.code(), message))
     };
-    let (code, message) = unregister(&ctx, NodeId(id), objection).await;
-    UnregisterBrokerResponse::default().with_error_code(code.code()).with_error_message(message)
+    let (code, message) = unregister(&ctx, NodeId(id), check).await;
+    UnregisterBrokerResponse::default().with_error_code(code).with_error_message(message)
 }
 
 /// Handles an UnregisterController request. A node has one registration for both of its roles, and
@@ -39,33 +39,34 @@ pub async fn controller(
     request: UnregisterControllerRequest,
 ) -> UnregisterControllerResponse {
     let id = request.controller_id;
-    let objection = |image: &Image| match image.nodes.get(&NodeId(id)) {
+    let check = |image: &Image| match image.nodes.get(&NodeId(id)) {
         None => {
             let message = format!("Controller ID {id} is not currently registered.");
-            Some((ErrorCode::ControllerIdNotRegistered, message))
+            Err((ErrorCode::CONTROLLER_ID_NOT_REGISTERED, message))
         }
-        Some(node) => node.is_broker.then(|| {
+        Some(node) if node.is_broker => {
             let message = format!(
                 "Node {id} is a broker, and has no separate registration as a controller. To \
                  remove the whole node, unregister it as a broker."
             );
-            (ErrorCode::InvalidRequest, message)
-        }),
+            Err((ErrorCode::InvalidRequest.code(), message))
+        }
+        Some(_) => Ok(()),
     };
-    let (code, message) = unregister(&ctx, NodeId(id), objection).await;
-    UnregisterControllerResponse::default().with_error_code(code.code()).with_error_message(message)
+    let (code, message) = unregister(&ctx, NodeId(id), check).await;
+    UnregisterControllerResponse::default().with_error_code(code).with_error_message(message)
 }
 
 async fn unregister(
     ctx: &RequestContext,
     node: NodeId,
-    objection: impl FnOnce(&Image) -> Option<(ErrorCode, String)>,
-) -> (ErrorCode, Option<StrBytes>) {
+    check: impl FnOnce(&Image) -> Result<(), (i16, String)>,
+) -> (i16, Option<StrBytes>) {
     let cluster = match ctx.cluster(Operation::Alter) {
         Ok(cluster) => cluster,
-        Err(denied) => return (denied.code(), denied.wire_message()),
+        Err(denied) => return (denied.code().code(), denied.wire_message()),
     };
-    if let Some((code, message)) = objection(&cluster.image()) {
+    if let Err((code, message)) = check(&cluster.image()) {
         return (code, Some(message.into()));
     }
     let outcome = cluster
@@ -73,8 +74,8 @@ async fn unregister(
         .on(METADATA_SHARD, move |there| async move { there.cluster.voters.unregister(node).await })
         .await;
     match outcome {
-        Ok(Ok(())) => (ErrorCode::None, None),
-        Ok(Err(rejection)) => (rejection.code(), Some(rejection.to_string().into())),
-        Err(error) => (error.code(), Some(error.to_string().into())),
+        Ok(Ok(())) => (ErrorCode::None.code(), None),
+        Ok(Err(rejection)) => (rejection.code().code(), Some(rejection.to_string().into())),
+        Err(error) => (error.code().code(), Some(error.to_string().into())),
     }
 }

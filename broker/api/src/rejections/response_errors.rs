@@ -43,7 +43,12 @@ macro_rules! texts {
 texts!(StrBytes, TopicName, GroupId, TransactionalId);
 
 fn note(rejections: &mut Rejections<'_>, code: i16, names: &[&str], message: &[&str]) {
-    if let Some(error) = ErrorCode::from_code(code) {
+    let error = match code {
+        // This code has no variant, and a node has one registration for both of its roles.
+        ErrorCode::CONTROLLER_ID_NOT_REGISTERED => Some(ErrorCode::BrokerIdNotRegistered),
+        _ => ErrorCode::from_code(code),
+    };
+    if let Some(error) = error {
         rejections.note(error, || {
             let names: Vec<&str> = names.iter().copied().filter(|name| !name.is_empty()).collect();
             (names.join("/"), message.concat())

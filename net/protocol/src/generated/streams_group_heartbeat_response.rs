@@ -8,9 +8,9 @@ crate::message::message! {
     member_id, with_member_id: crate::StrBytes, 0..;
     member_epoch, with_member_epoch: i32, 0..;
     heartbeat_interval_ms, with_heartbeat_interval_ms: i32, 0..;
-    acceptable_recovery_lag_legacy, with_acceptable_recovery_lag_legacy: i32, 0..=0;
+    acceptable_recovery_lag, with_acceptable_recovery_lag: i32, 0..=0;
     task_offset_interval_ms, with_task_offset_interval_ms: i32, 0..;
-    acceptable_recovery_lag, with_acceptable_recovery_lag: i64, 1.., -1;
+    acceptable_recovery_lag_v1, with_acceptable_recovery_lag_v1: i64, 1.., -1;
     status, with_status: Option<Vec<Status>>, 0..;
     active_tasks, with_active_tasks: Option<Vec<TaskIds>>, 0..;
     standby_tasks, with_standby_tasks: Option<Vec<TaskIds>>, 0..;

@@ -70,7 +70,7 @@ fn structs(name: &str, owner: &Value, out: &mut String) -> Result<()> {
     writeln!(out, "\ncrate::message::message! {{\n    {name}:")?;
     for field in list(owner, "fields") {
         ensure!(field.get("tag").is_none(), "{} is a tagged field", field["name"]);
-        let name = snake_case(text(field, "name")?);
+        let name = field_name(text(field, "name")?);
         let (kind, versions) = (field_type(field)?, range(text(field, "versions")?));
         write!(out, "    {name}, with_{name}: {kind}, {versions}")?;
         match field["default"].as_str() {
@@ -83,6 +83,15 @@ fn structs(name: &str, owner: &Value, out: &mut String) -> Result<()> {
         structs(text(field, "type")?.trim_start_matches("[]"), field, out)?;
     }
     Ok(())
+}
+
+/// A field keeps its name and type when Kafka gives that name to its successor.
+fn field_name(name: &str) -> String {
+    snake_case(match name {
+        "AcceptableRecoveryLagLegacy" => "AcceptableRecoveryLag",
+        "AcceptableRecoveryLag" => "AcceptableRecoveryLagV1",
+        other => other,
+    })
 }
 
 fn field_type(field: &Value) -> Result<String> {
