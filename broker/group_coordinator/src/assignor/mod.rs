@@ -6,6 +6,10 @@
 
 #[cfg(test)]
 mod churn_tests;
+mod exchanges;
+mod failover;
+#[cfg(test)]
+mod movement_tests;
 mod nested_bins;
 mod range;
 mod remainders;
@@ -13,6 +17,7 @@ mod simple;
 mod spec;
 mod spread;
 mod sticky_tasks;
+mod subscribers;
 #[cfg(test)]
 mod tests;
 mod uniform;

@@ -50,7 +50,7 @@ impl<'a> NestedBins<'a> {
 
 /// The row and index of each item, with each row's owners in turn. A set gives up its last items,
 /// which are then those of its fullest bins.
-fn interleave(items: &[Item], row_lengths: &[usize]) -> Vec<(usize, usize)> {
+pub(super) fn interleave(items: &[Item], row_lengths: &[usize]) -> Vec<(usize, usize)> {
     let (mut order, mut items) = (Vec::new(), items.iter().enumerate());
     for (row, len) in row_lengths.iter().enumerate() {
         let mut held: BTreeMap<Option<usize>, usize> = BTreeMap::new();
@@ -64,7 +64,7 @@ fn interleave(items: &[Item], row_lengths: &[usize]) -> Vec<(usize, usize)> {
     order.into_iter().map(|(row, _, index)| (row, index)).collect()
 }
 
-fn renumber(item: &Item, bin: impl Fn(usize) -> Option<usize>) -> Item {
+pub(super) fn renumber(item: &Item, bin: impl Fn(usize) -> Option<usize>) -> Item {
     let standbys = item.standbys.iter().copied().filter_map(&bin).collect();
     Item { owner: item.owner.and_then(bin), standbys }
 }

@@ -9,6 +9,7 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
+use super::exchanges::{Cost, PAIRS_MAX, Pair, exchange};
 use super::spread::Item;
 
 pub(super) struct Remainders<'a> {
@@ -62,16 +63,40 @@ impl<'a> Remainders<'a> {
                 assert!(self.pass(pair[1], pair[0]), "bin {} has nothing to pass on", pair[1]);
             }
         }
-        self.extras
+        if self.rows.len() * self.weights.len() > PAIRS_MAX {
+            return self.extras;
+        }
+        let mut pairs = self.pairs(shares);
+        exchange(&mut pairs, self.rows.len(), self.excess, self.item);
+        pairs.iter().filter(|it| it.has_extra).map(|it| (it.row, it.bin)).collect()
+    }
+
+    /// Every possible extra, with its cost.
+    fn pairs(&self, shares: &[BTreeMap<usize, usize>]) -> Vec<Pair> {
+        let mut cold = vec![Cost::ToNewBin; self.weights.len()];
+        let owners = self.rows.iter().copied().flatten().filter_map(|item| item.owner);
+        owners.for_each(|bin| cold[bin] = Cost::ToOldBin);
+        let mut pairs = Vec::new();
+        for (row, items) in self.rows.iter().enumerate() {
+            let mut costs = cold.clone();
+            over_share(&shares[row], items.iter().flat_map(Item::claims))
+                .for_each(|bin| costs[bin] = Cost::ToStandby);
+            over_share(&shares[row], items.iter().flat_map(|item| &item.owner))
+                .for_each(|bin| costs[bin] = Cost::Kept);
+            for (bin, cost) in costs.into_iter().enumerate() {
+                let has_extra = self.extras.contains(&(row, bin));
+                if has_extra || self.accepts(row, bin) {
+                    pairs.push(Pair { row, bin, cost, has_extra });
+                }
+            }
+        }
+        pairs
     }
 
     /// Prefers the bins that have a standby of an item without an owner.
     fn assign_missing(&mut self, row: usize, shares: &BTreeMap<usize, usize>, count: usize) {
-        let claims = self.rows[row].iter().flat_map(|item| match item.owner {
-            Some(_) => item.owner.as_slice(),
-            None => &item.standbys,
-        });
-        let mut standbys = self.claimants(row, shares, claims);
+        let mut standbys =
+            self.claimants(row, shares, self.rows[row].iter().flat_map(Item::claims));
         standbys.retain(|bin| self.excess[*bin] < 0);
         standbys.sort_by_key(|bin| self.excess[*bin]);
         let others = self.by_excess.iter().map(|(_, bin)| *bin).filter(|it| self.accepts(row, *it));
@@ -90,10 +115,7 @@ impl<'a> Remainders<'a> {
         shares: &BTreeMap<usize, usize>,
         claims: impl Iterator<Item = &'a usize>,
     ) -> Vec<usize> {
-        let mut counts: BTreeMap<usize, usize> = BTreeMap::new();
-        claims.for_each(|bin| *counts.entry(*bin).or_default() += 1);
-        counts.retain(|bin, count| Some(&*count) > shares.get(bin) && self.accepts(row, *bin));
-        counts.into_keys().collect()
+        over_share(shares, claims).filter(|bin| self.accepts(row, *bin)).collect()
     }
 
     /// Moves extras from the most to the least loaded bin while that is needed and possible. If
@@ -171,4 +193,15 @@ impl<'a> Remainders<'a> {
         self.excess[bin] += by;
         self.by_excess.insert((self.excess[bin], bin));
     }
+}
+
+/// The bins that have more claims than their share.
+fn over_share<'a>(
+    shares: &BTreeMap<usize, usize>,
+    claims: impl Iterator<Item = &'a usize>,
+) -> impl Iterator<Item = usize> {
+    let mut counts: BTreeMap<usize, usize> = BTreeMap::new();
+    claims.for_each(|bin| *counts.entry(*bin).or_default() += 1);
+    counts.retain(|bin, count| Some(&*count) > shares.get(bin));
+    counts.into_keys()
 }

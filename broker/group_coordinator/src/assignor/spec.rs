@@ -39,25 +39,39 @@ pub(super) struct Pool {
 impl Pool {
     /// Gives each partition to one member, so that each topic and the total are spread evenly.
     pub(super) fn spread(&self, assigned: &mut [Vec<Partition>]) {
-        let mut items = vec![Item::default(); self.partitions.len()];
-        for (member, position) in &self.previous {
-            items[*position].owner.get_or_insert(*member);
-        }
-        let topics = self.partitions.chunk_by(|one, next| one.0 == next.0);
-        let owners = Bins::equal(self.members.len()).spread(&items, topics.map(<[_]>::len));
+        let owners = Bins::equal(self.members.len()).spread(&self.items(), self.topic_lengths());
         for (partition, owner) in self.partitions.iter().zip(owners) {
             assigned[self.members[owner]].push(*partition);
         }
     }
+
+    /// The previous owner of each partition, as a position in `members`.
+    pub(super) fn items(&self) -> Vec<Item> {
+        let mut items = vec![Item::default(); self.partitions.len()];
+        for (member, position) in &self.previous {
+            items[*position].owner.get_or_insert(*member);
+        }
+        items
+    }
+
+    pub(super) fn topic_lengths(&self) -> impl Iterator<Item = usize> {
+        self.partitions.chunk_by(|one, next| one.0 == next.0).map(<[_]>::len)
+    }
 }
 
 impl Spec {
-    /// Groups the topics by their subscribers and by `key`, a function of the partition count.
-    pub(super) fn pools(&self, key: impl Fn(i32) -> i32) -> Vec<Pool> {
+    /// The members of each subscription, in ascending order.
+    pub(super) fn members_of(&self) -> Vec<Vec<usize>> {
         let mut members_of = vec![Vec::new(); self.subscriptions.len()];
         for (index, member) in self.members.iter().enumerate() {
             members_of[member.subscription].push(index);
         }
+        members_of
+    }
+
+    /// Groups the topics by their subscribers and by `key`, a function of the partition count.
+    pub(super) fn pools(&self, key: impl Fn(i32) -> i32) -> Vec<Pool> {
+        let members_of = self.members_of();
         let mut subscriptions_of = vec![Vec::new(); self.partitions.len()];
         for (subscription, topics) in self.subscriptions.iter().enumerate() {
             for topic in topics.iter().filter(|_| !members_of[subscription].is_empty()) {

@@ -2,7 +2,7 @@
 //!
 //! A bin's share of `n` items is `n * weight / total weight`. Each bin gets its share of every row,
 //! rounded down or up, and [`Remainders`] rounds so that the same holds for the total. Items move
-//! only out of bins that have too many. Nothing is stored or visited per pair of row and bin.
+//! only out of bins that have too many. Only small inputs are visited per pair of row and bin.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -15,6 +15,13 @@ pub(super) struct Item {
     pub(super) owner: Option<usize>,
     /// The bins that it prefers if it has to move.
     pub(super) standbys: Vec<usize>,
+}
+
+impl Item {
+    /// The owner, or else the standbys.
+    pub(super) fn claims(&self) -> &[usize] {
+        if self.owner.is_some() { self.owner.as_slice() } else { &self.standbys }
+    }
 }
 
 /// The bins, with the items that they have received so far.

@@ -8,8 +8,12 @@
 use std::cmp::Reverse;
 use std::collections::{BTreeSet, BinaryHeap};
 
+use super::failover::Failover;
 use super::nested_bins::NestedBins;
 use super::spread::Item;
+
+/// How many of the least loaded processes are considered for a standby.
+const CANDIDATES_MAX: usize = 32;
 
 /// The tasks and members of a group. A task is an index into `is_stateful`.
 #[derive(Clone, Debug)]
@@ -92,18 +96,49 @@ impl Assignor<'_> {
     fn assign_standbys(&mut self) {
         let spec = self.spec;
         let replicas = self.processes.len().min(spec.standby_replicas.saturating_add(1));
-        let stateful = || (0..spec.is_stateful.len()).filter(|task| spec.is_stateful[*task]);
-        let total = self.replicas.len() + stateful().count() * (replicas - 1);
-        let quota = total.div_ceil(self.tasks.len());
+        if replicas == 1 {
+            return;
+        }
+        let stateful = spec.is_stateful.iter().filter(|it| **it).count();
+        let quota = (self.replicas.len() + stateful * (replicas - 1)).div_ceil(self.tasks.len());
+        let owners = self.replicas.iter().map(|processes| processes[0]).collect();
+        let sizes = self.processes.iter().map(Vec::len).collect();
+        let mut failover = Failover::new(&spec.subtopologies, owners, sizes);
+        // As far as the loads allow, a task's first standby is where a failover can promote it.
+        self.keep_standbys(2, quota, |task, process| failover.reserve(task, process));
+        self.add_standbys(2, |task, process, load| load < quota && failover.reserve(task, process));
+        self.keep_standbys(replicas, quota, |_, _| true);
+        self.add_standbys(replicas, |_, _, _| true);
+    }
+
+    /// Gives tasks up to `replicas` replicas where their state is, if `admit(task, process)`.
+    fn keep_standbys(
+        &mut self,
+        replicas: usize,
+        quota: usize,
+        mut admit: impl FnMut(usize, usize) -> bool,
+    ) {
+        let spec = self.spec;
         for (member, TaskMember { process, previous }) in spec.members.iter().enumerate() {
             for &task in previous.active.iter().chain(&previous.standby) {
                 let placed = &self.replicas[task];
                 let is_wanted = spec.is_stateful[task] && placed.len() < replicas;
-                if is_wanted && !placed.contains(process) && self.load(member) < quota {
+                let fits = !placed.contains(process) && self.load(member) < quota;
+                if is_wanted && fits && admit(task, *process) {
                     self.add(task, member);
                 }
             }
         }
+    }
+
+    /// Gives tasks up to `replicas` replicas on the least loaded processes for which
+    /// `admit(task, process, load of its least loaded member)`.
+    fn add_standbys(
+        &mut self,
+        replicas: usize,
+        mut admit: impl FnMut(usize, usize, usize) -> bool,
+    ) {
+        let spec = self.spec;
         let by_load = |members: &Vec<usize>| -> BinaryHeap<_> {
             members.iter().map(|member| Reverse((self.load(*member), *member))).collect()
         };
@@ -113,10 +148,12 @@ impl Assignor<'_> {
         let mut processes: BTreeSet<_> = (0..loads.len())
             .map(|process| (share(loads[process], members[process].len()), process))
             .collect();
-        for task in stateful() {
+        for task in (0..spec.is_stateful.len()).filter(|task| spec.is_stateful[*task]) {
             while self.replicas[task].len() < replicas {
                 let is_free = |(_, process): &&(u64, usize)| !self.replicas[task].contains(process);
-                let least = *processes.iter().find(is_free).expect("there are enough processes");
+                let mut free = processes.iter().filter(is_free).take(CANDIDATES_MAX);
+                let load = |process: usize| members[process].peek().map_or(0, |it| it.0.0);
+                let Some(&least) = free.find(|(_, it)| admit(task, *it, load(*it))) else { break };
                 let process = least.1;
                 processes.remove(&least);
                 loads[process] += 1;

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use proptest::collection::{btree_set, vec};
 use proptest::prelude::*;
 
+use super::movement_tests::{count, fewest_gains};
 use super::*;
 
 const TOPICS: usize = 4;
@@ -106,14 +107,25 @@ proptest! {
 
     #[test]
     fn partitions_move_only_to_a_new_member(spec in spec(1)) {
-        // With several topics, `uniform` may need a move between old members to spread each.
-        let one_topic = Spec { subscriptions: vec![vec![0]], ..spec.clone() };
-        for (assignor, spec) in [uniform, range].into_iter().zip([one_topic, spec]) {
+        for (assignor, may_need_more) in [uniform, range].into_iter().zip([true, false]) {
             let first = assignor(&spec);
             let mut grown = with_previous(&spec, &first);
             grown.members.push(MemberSpec { subscription: 0, previous: Vec::new() });
+            let mut gains = 0;
             for (before, after) in first.iter().zip(assignor(&grown)) {
-                prop_assert!(after.iter().all(|partition| before.contains(partition)));
+                gains += after.iter().filter(|partition| !before.contains(partition)).count();
+            }
+            // The exception is a move without which no assignment spreads each topic.
+            prop_assert!(gains == 0 || may_need_more && gains == fewest_gains(&grown, first.len()));
+        }
+    }
+
+    #[test]
+    fn members_with_one_subscription_divide_each_topic_evenly(spec in spec(3)) {
+        let members = with_previous(&spec, &uniform(&spec)).members;
+        for (one, topic) in members.iter().flat_map(|it| (0..TOPICS).map(move |at| (it, at))) {
+            for other in members.iter().filter(|it| it.subscription == one.subscription) {
+                prop_assert!(count(&one.previous, topic) <= count(&other.previous, topic) + 1);
             }
         }
     }

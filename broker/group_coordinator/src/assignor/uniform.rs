@@ -4,19 +4,19 @@
 //! topic goes to few of its subscribers. Members then keep their partitions, unassigned ones go to
 //! the least loaded subscribers, and partitions move from the most to the least loaded subscriber
 //! of each pool while the two differ by more than one. A move in one pool can unbalance another, so
-//! the pools are revisited.
+//! the pools are revisited. Finally, members with the same subscription divide each topic evenly.
 
 use std::cmp::Reverse;
-use std::collections::{BTreeMap, BinaryHeap};
+use std::collections::BinaryHeap;
 
 use super::spec::Pool;
+use super::subscribers::{Holdings, spread_topics};
 use super::{Partition, Spec};
 
 /// Maximum passes over the pools. Each pass only improves the balance, so stopping early is safe.
 const PASSES_MAX: usize = 10;
-
-/// The partitions of one pool, by member. The last partition of a member moves first.
-type Holdings = BTreeMap<usize, Vec<Partition>>;
+/// Maximum times that the topics are spread. Even totals take precedence after that.
+const SPREADS_MAX: usize = 8;
 
 /// Returns the partitions of each member.
 pub(crate) fn uniform(spec: &Spec) -> Vec<Vec<Partition>> {
@@ -39,9 +39,11 @@ pub(crate) fn uniform(spec: &Spec) -> Vec<Vec<Partition>> {
             }
         }
     }
-    for _ in 0..PASSES_MAX {
-        let passes = pools.iter().zip(&mut holdings);
-        if passes.map(|(pool, held)| balance(pool, held, &mut loads)).sum::<usize>() == 0 {
+    balance_pools(&pools, &mut holdings, assigned.len());
+    // Spreading changes which member holds which pool, and can so permit more even totals.
+    for _ in 0..SPREADS_MAX {
+        holdings = spread_topics(spec, &pools, &holdings);
+        if !balance_pools(&pools, &mut holdings, assigned.len()) {
             break;
         }
     }
@@ -61,12 +63,19 @@ fn keep_previous(pool: &Pool, loads: &mut [usize]) -> (Holdings, Vec<Partition>)
             loads[pool.members[member]] += 1;
         }
     }
-    // A member that gives up partitions gives up some of every topic.
-    for partitions in held.values_mut() {
-        partitions.sort_unstable_by_key(|(topic, partition)| (*partition, *topic));
-    }
     let unassigned = pool.partitions.iter().zip(is_held).filter(|(_, is_held)| !is_held);
     (held, unassigned.map(|(partition, _)| *partition).collect())
+}
+
+/// Evens out the members' totals, and returns whether a partition moved.
+fn balance_pools(pools: &[Pool], holdings: &mut [Holdings], members: usize) -> bool {
+    let mut loads = vec![0; members];
+    holdings.iter().flatten().for_each(|(member, held)| loads[*member] += held.len());
+    let moves = (0..PASSES_MAX).map(|_| {
+        let all = pools.iter().zip(&mut *holdings);
+        all.map(|(pool, held)| balance(pool, held, &mut loads)).sum::<usize>()
+    });
+    moves.take_while(|moves| *moves > 0).count() > 0
 }
 
 /// Balances one pool and returns the number of moves.
