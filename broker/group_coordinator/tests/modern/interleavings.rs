@@ -82,6 +82,7 @@ struct Scenario {
     group_type: GroupType,
     members: Vec<Member>,
     partitions: i32,
+    starts: usize,
 }
 
 impl Scenario {
@@ -89,7 +90,8 @@ impl Scenario {
         let mut settings = Settings { inline_assignment_size_max, ..Settings::default() };
         settings.streams.standby_replicas = 1;
         let world = World::new(settings);
-        let mut scenario = Scenario { world, group_type, members: Vec::new(), partitions: 3 };
+        let mut scenario =
+            Scenario { world, group_type, members: Vec::new(), partitions: 3, starts: 0 };
         scenario.members = (0..CLIENTS).map(|index| scenario.start(index)).collect();
         scenario.step(&Step::Grow);
         scenario
@@ -97,7 +99,10 @@ impl Scenario {
 
     fn start(&mut self, index: usize) -> Member {
         let mut client = Client::new(self.group_type, &format!("m{}", self.world.uuid()));
-        client.request.streams.process_id = Some((index / 2).to_string().into());
+        // The static member sometimes restarts in another process.
+        self.starts += 1;
+        let process = if index == 0 { self.starts / 2 % 3 } else { index / 2 };
+        client.request.streams.process_id = Some(process.to_string().into());
         let is_consumer = self.group_type == GroupType::Consumer;
         let is_static = self.group_type != GroupType::Share && index == 0;
         client.request.instance_id = is_static.then(|| "i".into());

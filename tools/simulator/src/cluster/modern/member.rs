@@ -14,6 +14,8 @@ use std::time::Duration;
 
 /// The longest pause between heartbeats.
 const PAUSE_MS: u64 = 1_000;
+/// The members in this slot of a consumer or streams group have one instance id.
+const STATIC_SLOT: usize = 0;
 
 struct Member<'a> {
     cluster: &'a Cluster,
@@ -29,8 +31,11 @@ pub async fn run_members(cluster: Rc<Cluster>, group: Rc<Group>, slot: usize) {
     let mut coordinated = Coordinated::new(&cluster, &group.name);
     while !group.is_done.get() {
         let id = format!("{slot}-{}", cluster.process());
-        // The first two members are threads of one process.
-        let view = View { process: slot.max(1), ..View::default() };
+        // The first two members are threads of one process, unless the static one restarts elsewhere.
+        let may_move = group.protocol == Protocol::Streams && slot == STATIC_SLOT;
+        let process =
+            if may_move { [0, 1, 1, 1, 2][cluster.below(5) as usize] } else { slot.max(1) };
+        let view = View { process, ..View::default() };
         group.ownership.borrow_mut().views.insert(id.clone(), view);
         let coordinated = &mut coordinated;
         let mut member = Member { cluster: &cluster, group: &group, coordinated, id, slot };
@@ -59,7 +64,7 @@ impl Member<'_> {
     }
 
     fn is_static(&self) -> bool {
-        self.group.protocol == Protocol::Consumer && self.slot == 0
+        self.group.protocol != Protocol::Share && self.slot == STATIC_SLOT
     }
 
     async fn live(&mut self) -> Result<(), FatalError> {
@@ -116,6 +121,9 @@ impl Member<'_> {
             }
             Err(error) => return Err(error),
         };
+        if epoch == -2 && group.protocol == Protocol::Streams {
+            self.cluster.mark("a static member left its tasks to its successor");
+        }
         self.view().epoch = epoch;
         if let Some(assignment) = assignment {
             self.receive(assignment);

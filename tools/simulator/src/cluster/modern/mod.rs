@@ -1,5 +1,5 @@
 //! Consumer, share and streams groups while their coordinator changes: members join, revoke slowly,
-//! leave and die.
+//! leave and die. One member of a consumer or streams group is static.
 //!
 //! Checks exclusive ownership (`ownership`), that a commit with a wrong epoch is rejected, and that
 //! after healing each group converges on a complete assignment: at first, after a topic is added,

@@ -126,6 +126,7 @@ impl Heartbeat<'_> {
             group_id: text(&self.group.name),
             member_id: text(self.member_id),
             member_epoch: self.epoch,
+            instance_id: self.is_static.then(|| text("static")),
             rebalance_timeout_ms: REBALANCE_TIMEOUT_MS,
             topology: (self.epoch == 0)
                 .then(|| Topology { epoch: 0, subtopologies: vec![subtopology] }),
