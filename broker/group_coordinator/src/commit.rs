@@ -109,7 +109,7 @@ impl GroupCoordinator {
             _ if is_too_long(&request.group_id) => Err(GroupError::InvalidGroupId),
             Some(group) => group.validate_commit(request, is_transactional),
             None if request.generation < 0 => Ok(()),
-            None if request.supports_group_id_not_found => Err(GroupError::GroupIdNotFound),
+            None if request.supports_member_epochs => Err(GroupError::GroupIdNotFound),
             None => Err(GroupError::IllegalGeneration),
         }
     }

@@ -125,8 +125,9 @@ pub struct OffsetCommitRequest {
     pub instance_id: Option<Arc<str>>,
     /// Versions 2 to 4 may carry a retention time; `None` means the broker's default.
     pub retention_time_ms: Option<i64>,
-    /// From version 9, an unknown group yields `GroupIdNotFound` instead of `IllegalGeneration`.
-    pub supports_group_id_not_found: bool,
+    /// From OffsetCommit 9 and TxnOffsetCommit 6, clients know the errors of KIP-848, and get
+    /// `StaleMemberEpoch` or `GroupIdNotFound` instead of `IllegalGeneration`.
+    pub supports_member_epochs: bool,
     pub topics: Vec<OffsetCommitTopic>,
 }
 

@@ -48,7 +48,7 @@ fn committed(group: &str, topic: &str, commit: OffsetValue, now_ms: i64) -> Reco
         member_id: "".into(),
         instance_id: None,
         retention_time_ms: commit.expire_timestamp_ms.map(|at| at - now_ms),
-        supports_group_id_not_found: true,
+        supports_member_epochs: true,
         topics: vec![OffsetCommitTopic {
             name: topic.into(),
             topic_id: commit.topic_id,

@@ -151,7 +151,7 @@ async fn write(shard: &LinkShard, group: &str, offsets: &[GroupOffset]) -> Resul
         member_id: "".into(),
         instance_id: None,
         retention_time_ms: None,
-        supports_group_id_not_found: true,
+        supports_member_epochs: true,
         topics,
     };
     let Response::OffsetCommit(results) = call(Request::OffsetCommit(commit)).await? else {

@@ -25,8 +25,7 @@ impl ModernGroup {
         let Some(member) = self.members.get(&request.member_id) else {
             return Err(GroupError::UnknownMemberId);
         };
-        // Member epochs arrived in the same versions as GROUP_ID_NOT_FOUND.
-        let knows_epochs = request.supports_group_id_not_found;
+        let knows_epochs = request.supports_member_epochs;
         let uses_generations = member.classic.is_some() || (is_transactional && !knows_epochs);
         if !uses_generations && !knows_epochs {
             return Err(GroupError::UnsupportedVersion);

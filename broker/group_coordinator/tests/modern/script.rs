@@ -106,7 +106,7 @@ impl Script {
             ["commit", name, partition, ..] => {
                 let (id, epoch) = self.identity(name, words);
                 let mut commit = world::commit(GROUP, &id, epoch, 7);
-                commit.supports_group_id_not_found = !words.has("v8");
+                commit.supports_member_epochs = !words.has("v8");
                 commit.topics[0].topic_id = world::topic_id("t");
                 commit.topics[0].partitions[0].partition = partition.parse().unwrap();
                 self.ask(name, Request::OffsetCommit(commit));

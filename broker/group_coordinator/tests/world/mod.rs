@@ -247,7 +247,7 @@ pub fn commit(group: &str, member: &str, generation: i32, offset: i64) -> Offset
         member_id: Arc::from(member),
         instance_id: None,
         retention_time_ms: None,
-        supports_group_id_not_found: true,
+        supports_member_epochs: true,
         topics: vec![OffsetCommitTopic {
             name: Arc::from("t"),
             topic_id: [7; 16],

@@ -24,8 +24,8 @@ use crate::request_context::{MetadataView, Operation, RequestContext};
 
 /// First version in which topics are named by id.
 const TOPIC_IDS_FROM: i16 = 10;
-/// First version that reports a missing group as GROUP_ID_NOT_FOUND.
-const GROUP_ID_NOT_FOUND_FROM: i16 = 9;
+/// First version that knows member epochs, and reports a missing group as GROUP_ID_NOT_FOUND.
+const MEMBER_EPOCHS_FROM: i16 = 9;
 /// Versions that can carry a retention time; -1 means the broker's default.
 const RETENTION_VERSIONS: std::ops::RangeInclusive<i16> = 2..=4;
 
@@ -48,9 +48,9 @@ pub(super) async fn commit(
         }
     };
     let (version, view) = (ctx.version(), ctx.metadata());
-    let (topic_ids_from, not_found_from) = match transaction {
+    let (topic_ids_from, epochs_from) = match transaction {
         Some(_) => (txn_offset_commit::TOPIC_IDS_FROM, txn_offset_commit::TOPIC_IDS_FROM),
-        None => (TOPIC_IDS_FROM, GROUP_ID_NOT_FOUND_FROM),
+        None => (TOPIC_IDS_FROM, MEMBER_EPOCHS_FROM),
     };
     let by_id = version >= topic_ids_from;
     let mut rejected = Merged::new(by_id);
@@ -71,7 +71,7 @@ pub(super) async fn commit(
         instance_id: nullable_text(&request.group_instance_id),
         retention_time_ms: Some(retention_ms)
             .filter(|ms| RETENTION_VERSIONS.contains(&version) && *ms != -1),
-        supports_group_id_not_found: version >= not_found_from,
+        supports_member_epochs: version >= epochs_from,
         topics: queries,
     };
     let submitted = match transaction {
