@@ -24,6 +24,8 @@ const UPGRADE: i8 = 1;
 const UNSAFE_DOWNGRADE: i8 = 3;
 /// Last version whose response has a result per feature.
 const RESULTS_TO: i16 = 1;
+const ONLY_IN_KAFKA: [&str; 2] = ["kraft.version", "eligible.leader.replicas.version"];
+const UNKNOWN: &str = "This cluster does not know the feature.";
 const NO_UPGRADE: &str =
     "Kafka's feature levels need no upgrade here: Millrace follows millrace.format.version.";
 
@@ -103,7 +105,8 @@ fn rejection_reason(
     let reason = match known {
         _ if !is_known_kind => "The controller does not support the given upgrade type.".to_owned(),
         _ if level < 0 => "A feature version cannot be less than 0.".to_owned(),
-        None => format!("This cluster does not know the feature. {NO_UPGRADE}"),
+        None if ONLY_IN_KAFKA.contains(&name) => format!("{UNKNOWN} {NO_UPGRADE}"),
+        None => UNKNOWN.to_owned(),
         Some(feature) if level == feature.finalized_level => return None,
         Some(feature) if name == FormatVersion::FEATURE => match level {
             _ if level < feature.finalized_level => "The format cannot be downgraded.".to_owned(),
@@ -154,5 +157,12 @@ mod tests {
             let message = rejected.error_message.expect("the reason");
             assert!(message.contains(&format!("version {level} for feature {feature}")));
         }
+    }
+
+    #[test]
+    fn a_misspelt_feature_is_not_reported_as_needing_no_upgrade() {
+        let message = |name| respond_to(name, 1, UPGRADE, 2).error_message.expect("the reason");
+        assert!(message("millrace.format.verison").ends_with(UNKNOWN));
+        assert!(message("kraft.version").ends_with(NO_UPGRADE));
     }
 }
