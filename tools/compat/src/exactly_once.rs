@@ -40,22 +40,11 @@ pub trait Pipeline {
 }
 
 pub fn run(suites: &Suites, report: &mut Report) -> Result<()> {
-    run_streams(suites, report)?;
-    run_connect(suites, report)
-}
-
-pub fn run_streams(suites: &Suites, report: &mut Report) -> Result<()> {
     let (mut node, folder) = (suites.brokers.fresh_with_properties()?, fresh_folder()?);
     let bootstrap = node.bootstrap.clone();
     transactions::create(&bootstrap, Streams::INPUT, 1)?;
     let streams = Streams { suites, bootstrap, state: folder.join("streams"), process: None };
     report.note("Streams, exactly_once_v2", survives_kills(suites, &mut node, streams));
-    fs::remove_dir_all(folder)?;
-    node.check_alive()
-}
-
-fn run_connect(suites: &Suites, report: &mut Report) -> Result<()> {
-    let (mut node, folder) = (suites.brokers.fresh_with_properties()?, fresh_folder()?);
     let file = folder.join("lines.txt");
     let connector = json!({"connector.class": "FileStreamSource", "file": file, "topic": FileSource::OUTPUT, "batch.size": 20});
     let worker = Worker::new(suites, &node, &folder, None, connector)?;

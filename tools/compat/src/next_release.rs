@@ -22,12 +22,12 @@ pub fn run(suites: &Suites, report: &mut Report) -> Result<()> {
     share_groups::run_with(&suites, &["java"], report)
 }
 
-/// The client's scenarios, and exactly once with Streams. These jars lack Connect's file connector.
+/// The client's scenarios, and exactly once with Streams and Connect.
 pub fn run_clients(suites: &Suites, report: &mut Report) -> Result<()> {
     let suites = with_next_jars(suites)?;
     let java = CLIENTS.iter().find(|client| client.name == "java").context("no Java client")?;
     run_client(java, java_program(&suites.jars), &suites, report)?;
-    exactly_once::run_streams(&suites, report)
+    exactly_once::run(&suites, report)
 }
 
 pub fn run_cluster_tools(suites: &Suites, report: &mut Report) -> Result<()> {
