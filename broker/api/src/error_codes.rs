@@ -42,7 +42,7 @@ impl KafkaCode for CommitError {
         match self {
             CommitError::Controller(error) => error.code(),
             CommitError::Throttled => ErrorCode::ThrottlingQuotaExceeded,
-            CommitError::FormatVersion => ErrorCode::UnsupportedVersion,
+            CommitError::FormatVersion(_) => ErrorCode::UnsupportedVersion,
             CommitError::TooLarge | CommitError::AccessStateFull => ErrorCode::PolicyViolation,
         }
     }

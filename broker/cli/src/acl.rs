@@ -104,11 +104,14 @@ fn names(operations: impl Iterator<Item = Operation>) -> String {
     operations.map(Operation::name).collect::<Vec<_>>().join(", ")
 }
 
-/// A subnet keeps its spelling, because ACLs are deleted by their text.
+/// A subnet keeps its spelling, because ACLs are deleted by their text. Only `add` validates it,
+/// since earlier releases stored malformed ones.
 fn parse_host(text: &str) -> Result<String, &'static str> {
-    security::Subnet::parse(text)
-        .ok_or("expected an IP address, or a subnet such as 10.0.0.0/8")?;
-    Ok(text.parse::<IpAddr>().map_or_else(|_| text.to_owned(), |address| address.to_string()))
+    match text.parse::<IpAddr>() {
+        Ok(address) => Ok(address.to_string()),
+        Err(_) if text.contains('/') => Ok(text.to_owned()),
+        Err(_) => Err("expected an IP address, or a subnet such as 10.0.0.0/8"),
+    }
 }
 
 impl Resources {
@@ -189,6 +192,7 @@ pub fn run(command: Command) -> Result<()> {
     match command {
         Command::Add(rules) => {
             let acls = rules.acls()?;
+            acls.iter().filter(|acl| acl.has_subnet()).try_for_each(Acl::validate)?;
             rules.connect.client()?.access().create_acls(&acls)?;
             let principals = rules.allow.iter().chain(&rules.deny);
             principals.filter_map(type_warning).for_each(|text| crate::output::note(&text));

@@ -3,13 +3,13 @@
 use metadata::FormatVersion;
 use protocol::StrBytes;
 use protocol::messages::update_features_request::FeatureUpdateKey;
-use protocol::messages::{ApiVersionsRequest, UpdateFeaturesRequest};
+use protocol::messages::{ApiVersionsRequest, StreamsGroupHeartbeatRequest, UpdateFeaturesRequest};
 
 use crate::node::place::{places, start_all, voters};
 use crate::node::{Node, eventually};
 
 const FEATURE: &str = "millrace.format.version";
-const MANUAL: &str = "millrace.format.auto.finalize=false";
+pub const MANUAL: &str = "millrace.format.auto.finalize=false";
 const LATEST: i16 = FormatVersion::LATEST.0 as i16;
 
 fn finalized(node: &Node) -> i16 {
@@ -21,7 +21,7 @@ fn finalized(node: &Node) -> i16 {
 }
 
 /// The error message, if the update is rejected.
-fn update(node: &Node, level: i16, validate_only: bool) -> Option<String> {
+pub fn update(node: &Node, level: i16, validate_only: bool) -> Option<String> {
     let update = FeatureUpdateKey::default()
         .with_feature(StrBytes::from_static_str(FEATURE))
         .with_max_version_level(level);
@@ -67,5 +67,21 @@ fn a_cluster_finalizes_a_format_only_when_every_node_allows_it() {
     let last = all[2].start(&quorum);
     for node in nodes.iter().chain([&last]) {
         eventually("the latest version is finalized", || (finalized(node) == LATEST).then_some(()));
+    }
+}
+
+#[test]
+fn a_static_member_cannot_join_a_streams_group_before_format_14() {
+    let data = tempfile::tempdir().unwrap();
+    let node = Node::start(data.path(), 1, &[MANUAL]);
+    let is_gated = |instance_id: Option<&'static str>| {
+        let instance_id = instance_id.map(StrBytes::from_static_str);
+        let join = StreamsGroupHeartbeatRequest::default().with_instance_id(instance_id);
+        let message = node.connect().call(&join).unwrap().error_message;
+        message.is_some_and(|it| it.contains("needs millrace.format.version 14"))
+    };
+    for (version, expected) in [(13, [false, true]), (14, [false, false])] {
+        assert_eq!(update(&node, version, false), None);
+        assert_eq!([None, Some("i")].map(is_gated), expected);
     }
 }

@@ -26,13 +26,12 @@ pub enum CommitError {
     /// The client has exceeded its `controller_mutation_rate`.
     #[error("The throttling quota has been exceeded.")]
     Throttled,
-    /// Some nodes could not read its records.
+    /// Some nodes could not read or enforce its records.
     #[error(
-        "The change needs {} {}; finish the upgrade of all nodes first.",
-        FormatVersion::FEATURE,
-        FormatVersion::V3
+        "The change needs {feature} {0}; finish the upgrade of all nodes first.",
+        feature = FormatVersion::FEATURE
     )]
-    FormatVersion,
+    FormatVersion(FormatVersion),
     /// It has too many records.
     #[error("One request may make at most {SECURITY_RECORDS_MAX} changes.")]
     TooLarge,
@@ -88,9 +87,15 @@ impl RequestContext {
             records.retain(|record| !AccessEntry::is_repeated(image, record));
             let growth: isize = records.iter().map(|record| security.growth(record)).sum();
             let rejected = |error| Change { records: Vec::new(), response: Err(error) };
+            // Older nodes store a subnet but never match it. The whole change fails, so that no
+            // permission is created without its denial.
+            let has_subnet = records
+                .iter()
+                .any(|it| matches!(it, SecurityRecord::CreateAcl(acl) if acl.has_subnet()));
+            let needed = if has_subnet { FormatVersion::V14 } else { FormatVersion::V3 };
             match records.len() {
-                1.. if image.format_version() < FormatVersion::V3 => {
-                    rejected(CommitError::FormatVersion)
+                1.. if image.format_version() < needed => {
+                    rejected(CommitError::FormatVersion(needed))
                 }
                 count if count > SECURITY_RECORDS_MAX => rejected(CommitError::TooLarge),
                 _ if growth > 0 && security.bytes().saturating_add_signed(growth) > bytes_max => {

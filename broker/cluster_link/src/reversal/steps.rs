@@ -283,7 +283,7 @@ impl Reversal {
     async fn compare_configs(&mut self, image: &Image, pool: &Pool) -> Result<(), LinkError> {
         let names: Vec<&str> = self.pairs.iter().map(|pair| pair.theirs.name.as_str()).collect();
         let configs = pool.with_any(async |it| describe_configs(it, &names).await).await?;
-        let rules = ConfigRules::of(image);
+        let mut rules = ConfigRules::of(image);
         for (pair @ Pair { ours, theirs, .. }, configs) in self.pairs.iter().zip(configs) {
             runtime::task::yield_if_slice_used().await;
             let mut overrides = rules.overrides(&theirs.name, &configs?, &mut Vec::new());

@@ -5,7 +5,8 @@
 
 use std::collections::BTreeMap;
 
-use metadata::AccessEntry;
+use context::excerpt;
+use metadata::{AccessEntry, FormatVersion};
 use protocol::messages::describe_acls_response::{AclDescription, DescribeAclsResource};
 use protocol::messages::describe_client_quotas_response::EntryData;
 use protocol::messages::describe_configs_request::DescribeConfigsResource;
@@ -32,8 +33,10 @@ pub(crate) struct SourceAccess {
     pub entries: BTreeMap<AccessEntry, SecurityRecord>,
     /// How many entries this cluster would reject.
     pub invalid: usize,
-    /// An ACL among the entries whose host matches no client here.
+    /// An ACL whose host matches no client here, valid or not. A Deny if there is one.
     pub unmatched: Option<Acl>,
+    /// Whether an ACL among the entries has a subnet.
+    pub has_subnets: bool,
 }
 
 /// The responses, not yet validated.
@@ -125,7 +128,7 @@ impl Responses {
                 continue;
             }
             for rule in &resource.acls {
-                access.add(acl(kind, resource, rule, prefix).map(SecurityRecord::CreateAcl));
+                access.add_acl(acl(kind, resource, rule, prefix));
             }
         }
         for role in &self.roles {
@@ -147,12 +150,34 @@ impl Responses {
 }
 
 impl SourceAccess {
-    fn add(&mut self, record: Option<SecurityRecord>) {
-        if let Some(SecurityRecord::CreateAcl(acl)) = &record
-            && !acl.can_match()
+    /// Describes the entries that a cluster of this format does not enforce.
+    pub(crate) fn notices(&self, format: FormatVersion) -> impl Iterator<Item = String> {
+        let invalid = (self.invalid > 0).then(|| {
+            format!("{} ACLs, role members or quotas of the source are invalid here", self.invalid)
+        });
+        let unmatched = self.unmatched.as_ref().map(Acl::to_string).map(|acl| {
+            let acl = excerpt(&acl);
+            format!("ACLs whose host is no IP address or subnet never apply, such as {acl}")
+        });
+        // They are copied all the same: without a Deny, no node would enforce it.
+        let subnets = (self.has_subnets && format < FormatVersion::V14).then(|| {
+            "ACLs with a subnet apply only on upgraded nodes; finish the upgrade".to_owned()
+        });
+        [invalid, unmatched, subnets].into_iter().flatten()
+    }
+
+    fn add_acl(&mut self, acl: Option<Acl>) {
+        if acl.as_ref().is_some_and(|it| !it.can_match())
+            && self.unmatched.as_ref().is_none_or(|it| it.permission != Permission::Deny)
         {
-            self.unmatched.get_or_insert_with(|| acl.clone());
+            self.unmatched.clone_from(&acl);
         }
+        let valid = acl.filter(|it| it.validate().is_ok());
+        self.has_subnets |= valid.as_ref().is_some_and(Acl::has_subnet);
+        self.add(valid.map(SecurityRecord::CreateAcl));
+    }
+
+    fn add(&mut self, record: Option<SecurityRecord>) {
         match record.and_then(|record| Some((AccessEntry::of(&record)?, record))) {
             Some((entry, record)) => drop(self.entries.insert(entry, record)),
             None => self.invalid += 1,
@@ -192,14 +217,14 @@ fn acl(
         operation: Operation::from_code(rule.operation)?,
         permission: Permission::from_code(rule.permission_type)?,
     };
-    acl.validate().ok()?;
-    if resource_type == ResourceType::Topic && !prefix.is_empty() {
+    // An empty name stays invalid.
+    if resource_type == ResourceType::Topic && !prefix.is_empty() && !acl.resource_name.is_empty() {
         if acl.pattern_type == PatternType::Literal && acl.resource_name == "*" {
             (acl.pattern_type, acl.resource_name) = (PatternType::Prefixed, String::new());
         }
         acl.resource_name.insert_str(0, prefix);
     }
-    acl.validate().ok().map(|()| acl)
+    Some(acl)
 }
 
 fn member(role: &str, member: &str) -> Option<SecurityRecord> {
@@ -259,13 +284,19 @@ mod tests {
     #[test]
     fn an_acl_whose_host_cannot_match_is_reported() {
         for (host, invalid, is_unmatched) in
-            [("10.0.0.0/8", 0, false), ("10.0.0.0/33", 1, false), ("fe80::1%eth0", 0, true)]
+            [("10.0.0.0/8", 0, false), ("10.0.0.0/33", 1, true), ("fe80::1%eth0", 0, true)]
         {
             let mut acls = vec![resource(ResourceType::Topic, "t", Operation::All.code())];
             acls[0].acls[0].host = text(host);
             let responses = Responses { acls, ..Responses::default() };
             let access = responses.validate(Copies::default(), "", false);
-            assert_eq!((access.invalid, access.unmatched.is_some()), (invalid, is_unmatched));
+            let reports = |format, text: &str| access.notices(format).any(|it| it.contains(text));
+            assert_eq!(
+                (access.invalid, reports(FormatVersion::V14, host)),
+                (invalid, is_unmatched)
+            );
+            assert_eq!(reports(FormatVersion::V13, "finish the upgrade"), !is_unmatched);
+            assert!(!reports(FormatVersion::V14, "finish the upgrade"));
         }
     }
 

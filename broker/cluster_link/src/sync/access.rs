@@ -46,13 +46,7 @@ pub(crate) async fn sync_access(
             Arc::new(SourceAccess::default())
         }
     };
-    synced.notices.extend((source.invalid > 0).then(|| {
-        format!("{} ACLs, role members or quotas of the source are invalid here", source.invalid)
-    }));
-    synced.notices.extend(source.unmatched.iter().map(|acl| {
-        let acl = acl.to_string();
-        format!("ACLs whose host is no IP address or subnet never apply, such as {}", excerpt(&acl))
-    }));
+    synced.notices.extend(source.notices(image.format_version()));
     let rules = AccessRules::new(shard, name, &pool.source.settings.prefix);
     if source.kinds.roles && !rules.prefix.is_empty() {
         let (rules, image, source) = (rules.clone(), image.clone(), source.clone());

@@ -1,6 +1,5 @@
 //! Decides which configs a mirror topic takes from its source. Pure.
 
-use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 
 use config::{BrokerValues, TopicOverrides};
@@ -49,7 +48,7 @@ pub(crate) struct ConfigRules {
     /// What a topic of this cluster inherits.
     inherited: BTreeMap<String, String>,
     /// A key without effect gets one notice, or its topics would displace all other notices.
-    reported: RefCell<BTreeSet<String>>,
+    reported: BTreeSet<String>,
 }
 
 impl ConfigRules {
@@ -67,7 +66,7 @@ impl ConfigRules {
     /// The synced overrides of a mirror. `notices` gets the values that this cluster rejects, or
     /// stores without honoring them.
     pub(crate) fn overrides(
-        &self,
+        &mut self,
         topic: &str,
         source: &[SourceConfig],
         notices: &mut Vec<String>,
@@ -83,7 +82,7 @@ impl ConfigRules {
                 match TopicOverrides::from_request([(&**key, Some(&**value))]) {
                     Ok(valid) => {
                         let mut warnings = valid.warnings(&TopicOverrides::default());
-                        warnings.retain(|_| self.reported.borrow_mut().insert(key.clone()));
+                        warnings.retain(|_| self.reported.insert(key.clone()));
                         notices.extend(warnings.iter().map(|it| format!("topic {topic}: {it}")));
                         overrides.insert(key.clone(), value.clone());
                     }
@@ -124,7 +123,7 @@ mod tests {
         let (key, value) = (CONDITION_KEY.into(), "required".into());
         let source = [SourceConfig { key, value, is_override: true }];
         for (stores_conditions, expected) in [(false, (0, 1)), (true, (1, 0))] {
-            let rules = ConfigRules { stores_conditions, ..ConfigRules::default() };
+            let mut rules = ConfigRules { stores_conditions, ..ConfigRules::default() };
             let mut notices = Vec::new();
             assert_eq!(
                 (rules.overrides("t", &source, &mut notices).len(), notices.len()),
@@ -146,7 +145,7 @@ mod tests {
 
     #[test]
     fn an_inherited_limit_is_copied_and_a_config_without_effect_is_reported() {
-        let rules = ConfigRules::new(&BrokerValues::default());
+        let mut rules = ConfigRules::new(&BrokerValues::default());
         for (key, value, is_override, copied, reported) in [
             ("max.decompressed.message.bytes", "2147483639", false, 0, 0),
             ("max.decompressed.message.bytes", "1000", false, 1, 0),

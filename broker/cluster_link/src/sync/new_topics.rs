@@ -132,7 +132,7 @@ pub(crate) async fn discover(
     }
     let names: Vec<&str> = found.iter().map(|(name, ..)| *name).collect();
     let configs = pool.with_any(async |it| describe_configs(it, &names).await).await?;
-    let rules = ConfigRules::of(&image);
+    let mut rules = ConfigRules::of(&image);
     let default_replicas = new.node.config.default_replication_factor.max(1) as usize;
     for ((name, local, topic), configs) in found.into_iter().zip(configs) {
         yield_if_slice_used().await;

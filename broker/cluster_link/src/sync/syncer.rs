@@ -246,7 +246,7 @@ impl Syncer {
         let configs = self.pool.with_any(async |it| describe_configs(it, &names).await).await?;
         let mut configs: BTreeMap<&str, _> = names.iter().copied().zip(configs).collect();
         let (image, mut changed) = (shard.images.current(), Vec::new());
-        let rules = ConfigRules::of(&image);
+        let mut rules = ConfigRules::of(&image);
         for (id, (name, source)) in &synced.present {
             let configs = configs.remove(name.as_str()).transpose().unwrap_or_else(|error| {
                 synced.notices.push(error.to_string());

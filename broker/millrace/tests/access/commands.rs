@@ -9,6 +9,7 @@ use super::guarded::{AUTHORIZER, Guarded};
 use super::rules::metadata;
 use crate::node::requests::alter_broker;
 use crate::node::{Node, eventually};
+use crate::upgrade::{MANUAL, update};
 
 /// Runs the command line with `input`, and returns its output or its error, in single spaces.
 pub(super) fn millrace(node: &Node, line: &str, input: &str) -> Result<String, String> {
@@ -86,6 +87,26 @@ fn nothing_is_stored_before_the_format_version_is_finalized() {
     let node = Node::start(data.path(), 1, &["millrace.format.auto.finalize=false"]);
     let rejected = "role add r a !> needs millrace.format.version 3";
     transcript(&node, &[rejected, "role list -o json => []"]);
+}
+
+#[test]
+fn a_subnet_is_rejected_until_every_node_can_enforce_it() {
+    let data = tempfile::tempdir().expect("a directory");
+    let node = Node::start(data.path(), 1, &[MANUAL, AUTHORIZER, "super.users=User:ANONYMOUS"]);
+    let add = "acl add --deny User:a --operation All --topic t --host 127.0.0.2 --host 127.0.0.0/8";
+    assert_eq!(update(&node, 13, false), None);
+    let rejected = format!("{add} !> needs millrace.format.version 14");
+    transcript(&node, &[&rejected, "acl list -o json => []"]);
+    assert_eq!(update(&node, 14, false), None);
+    transcript(&node, &[&format!("{add} => 127.0.0.0/8")]);
+}
+
+#[test]
+fn a_malformed_subnet_can_be_named_for_removal_but_not_added() {
+    let guarded = Guarded::start(&[]);
+    let rule = "--deny User:a --operation All --topic t --host 127.0.0.0/33";
+    transcript(&guarded.node, &[&format!("acl remove {rule} !> no such ACL exists")]);
+    transcript(&guarded.node, &[&format!("acl add {rule} !> Invalid CIDR notation")]);
 }
 
 #[test]

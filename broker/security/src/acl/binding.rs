@@ -65,11 +65,16 @@ impl Acl {
             Err(InvalidAcl::EmptyName)
         } else if name.len().max(self.host.len()) > NAME_BYTES_MAX {
             Err(InvalidAcl::TooLong)
-        } else if self.host.contains('/') && !self.can_match() {
+        } else if self.has_subnet() && !self.can_match() {
             Err(InvalidAcl::Subnet)
         } else {
             Ok(())
         }
+    }
+
+    /// Whether the host is written as a subnet, valid or not.
+    pub fn has_subnet(&self) -> bool {
+        self.host.contains('/')
     }
 
     /// False if the host stands for no address. Kafka stores a host name, but never resolves it.

@@ -9,7 +9,7 @@ use group_coordinator::{
     InternalTopic, Source, StreamsHeartbeat, StreamsStatus, Subtopology, TaskRole, Topology, Units,
     by_source,
 };
-use metadata::INTERNAL_TOPICS;
+use metadata::{FormatVersion, INTERNAL_TOPICS};
 use protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
 use protocol::messages::{
     CreateTopicsRequest, StreamsGroupHeartbeatRequest, StreamsGroupHeartbeatResponse,
@@ -20,7 +20,7 @@ use protocol::{ErrorCode, StrBytes};
 use super::calls::{self, Failure};
 use crate::handlers::groups::convert::{nullable_text, text, topic_name, wire};
 use crate::handlers::topics::{NEW_PARTITIONS_MAX, create_topics, echoed_name, is_valid_name};
-use crate::request_context::RequestContext;
+use crate::request_context::{CommitError, RequestContext};
 
 /// How long a heartbeat waits for topic creation. The next heartbeat tries again.
 const CREATE_TIMEOUT: Duration = Duration::from_secs(2);
@@ -57,6 +57,13 @@ fn convert_request(
     request: StreamsGroupHeartbeatRequest,
 ) -> Result<GroupHeartbeatRequest, Failure> {
     let invalid = |message| Err(Failure::new(ErrorCode::InvalidRequest, message));
+    // A coordinator on an older node would reject the member, which stops a running application.
+    let is_static_join = request.instance_id.is_some() && request.member_epoch == 0;
+    if is_static_join && ctx.metadata().format_version() < FormatVersion::V14 {
+        let reason = CommitError::FormatVersion(FormatVersion::V14);
+        let message = format!("A static member cannot join a streams group yet. {reason}");
+        return Err(Failure::new(ErrorCode::UnsupportedVersion, message));
+    }
     let owned = match [request.active_tasks, request.standby_tasks, request.warmup_tasks] {
         [None, None, None] => None,
         [_, _, Some(warmup)] if !warmup.is_empty() => {

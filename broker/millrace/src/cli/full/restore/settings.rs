@@ -176,9 +176,7 @@ impl Settings {
                 cluster.access().set_role_members(role, members, true)?;
             }
         }
-        // In between two requests, a denial must not be missing where a permission exists.
-        let mut acls = self.acls.clone();
-        acls.sort_by_key(|acl| acl.permission != security::Permission::Deny);
+        let acls = restorable(&self.acls, &mut warnings);
         acls.chunks(REQUEST_ITEMS_MAX).try_for_each(|acls| cluster.access().create_acls(acls))?;
         Ok(warnings)
     }
@@ -271,6 +269,17 @@ impl Settings {
     }
 }
 
+/// The ACLs to create, in order. Earlier releases stored malformed subnets, which never matched.
+fn restorable(acls: &[Acl], warnings: &mut Vec<String>) -> Vec<Acl> {
+    let mut acls = acls.to_vec();
+    for acl in acls.extract_if(.., |acl| acl.has_subnet() && !acl.can_match()) {
+        warnings.push(format!("not restored: an ACL with a malformed subnet: {acl}"));
+    }
+    // In between two requests, a denial must not be missing where a permission exists.
+    acls.sort_by_key(|acl| acl.permission != security::Permission::Deny);
+    acls
+}
+
 /// The warning about secrets that the cluster could not update, if the operator accepts them.
 fn accept_stale(written_ms: i64, selection: &Selection) -> Result<String, String> {
     let warning = format!(
@@ -296,5 +305,28 @@ impl fmt::Display for Settings {
             f,
             "{acls} ACL(s), {roles} role(s), {quotas} quota(s), {users} user(s) and {configs} broker config(s)"
         )
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use security::{Operation, PatternType, Permission, ResourceType};
+
+    use super::*;
+
+    #[test]
+    fn a_malformed_subnet_of_an_earlier_release_does_not_fail_the_restore() {
+        let acls = ["10.0.0.0/8", "10.0.0.0/33"].map(|host| Acl {
+            host: host.to_owned(),
+            permission: Permission::Deny,
+            principal: Principal::anonymous(),
+            operation: Operation::All,
+            resource_type: ResourceType::Topic,
+            resource_name: "t".to_owned(),
+            pattern_type: PatternType::Literal,
+        });
+        let mut warnings = Vec::new();
+        assert_eq!(restorable(&acls, &mut warnings), acls[..1]);
+        assert!(warnings.concat().contains("10.0.0.0/33"), "{warnings:?}");
     }
 }
