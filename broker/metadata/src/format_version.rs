@@ -48,7 +48,7 @@ impl FormatVersion {
     pub const V12: FormatVersion = FormatVersion(12);
     /// Adds extents on nodes with several drives, and stubs for the runs that no voter can supply.
     pub const V13: FormatVersion = FormatVersion(13);
-    /// Adds `millrace.conditional.append`.
+    /// Adds `millrace.conditional.append`, subnets in ACLs and static members of streams groups.
     pub const V14: FormatVersion = FormatVersion(14);
     /// The highest version that this build reads and writes.
     pub const LATEST: FormatVersion = FormatVersion::V14;

@@ -72,6 +72,10 @@ impl Mapping {
         for offset in (0..SLAB_BYTES).step_by(super::ALIGNMENT) {
             // SAFETY: within the new mapping, which nothing else refers to.
             unsafe { mapping.start.add(offset).write_volatile(0) };
+            // The thread may share its shard's CPU.
+            if offset.is_multiple_of(HUGE_PAGE / 4) {
+                std::thread::yield_now();
+            }
         }
         mapping
     }

@@ -58,6 +58,8 @@ pub mod random;
 mod realtime;
 #[path = "../linux/ring.rs"]
 mod ring;
+#[path = "../linux/run_queue_clock.rs"]
+mod run_queue_clock;
 #[path = "../linux/signal.rs"]
 pub mod signal;
 #[path = "../linux/socket.rs"]

@@ -24,8 +24,11 @@ use super::affinity::SHARD_CPUS;
 use super::completion::{Completer, completion_pair};
 use super::queue::{Receiver, Sender, start_worker_on};
 use super::realtime;
+use super::run_queue_clock::RunQueueClock;
 use super::syscalls;
 use super::time::now_ns;
+use crate::recorder::{Span, record_writer_delay};
+use crate::time::Instant;
 
 /// Larger writes than this always go to the thread.
 const INLINE_BYTES_MAX: usize = 64 << 10;
@@ -34,6 +37,11 @@ const INLINE_BYTES_MAX: usize = 64 << 10;
 const INLINE_NS_MAX: u64 = 500_000;
 /// The latest write has a weight of 1/N in that average.
 const LATENCY_WEIGHT: u64 = 8;
+
+/// The thread's wait for a CPU is read after a request that took this long.
+const EXAMINED_NS_MIN: u64 = 2_000_000;
+/// It is also read after this many requests, so that their short waits do not add up.
+const UNEXAMINED_MAX: usize = 32;
 
 pub(super) struct CommitThread {
     requests: Sender<Request>,
@@ -49,11 +57,12 @@ struct Request {
     pos: u64,
     bufs: Vec<Bytes>,
     priority: u8,
+    sent_ns: u64,
     completer: Completer<Written>,
 }
 
-/// The result of a write and its duration in nanoseconds.
-type Written = (io::Result<()>, u64);
+/// The result of a write, its duration, and the thread's wait for a CPU, in nanoseconds.
+type Written = (io::Result<()>, u64, u64);
 
 impl CommitThread {
     /// Starts the thread.
@@ -90,10 +99,14 @@ impl CommitThread {
         let (completer, completion) = completion_pair();
         // The frames are then freed on this thread, whose allocator keeps them for the next ones.
         let _frames = bufs.clone();
-        let request = Request { fd: Some(fd), pos, bufs, priority: self.priority.get(), completer };
+        let (priority, sent_ns) = (self.priority.get(), Instant::recent().as_nanos());
+        let request = Request { fd: Some(fd), pos, bufs, priority, sent_ns, completer };
         let _busy = Busy::new(&self.in_flight);
         self.requests.send(request).map_err(|_| io::Error::other("the commit thread has ended"))?;
-        let (result, took_ns) = completion.await;
+        let (result, took_ns, queued_ns) = completion.await;
+        if queued_ns > 0 {
+            record_writer_delay(Span::from_nanos(sent_ns, sent_ns + queued_ns));
+        }
         if small {
             self.record_latency(took_ns);
         }
@@ -103,7 +116,8 @@ impl CommitThread {
     /// Blocks until the writes queued so far have ended.
     pub fn drain(&self) {
         let (completer, completion) = completion_pair();
-        let marker = Request { fd: None, pos: 0, bufs: Vec::new(), priority: 0, completer };
+        let marker =
+            Request { fd: None, pos: 0, bufs: Vec::new(), priority: 0, sent_ns: 0, completer };
         if self.requests.send(marker).is_ok() {
             drop(futures_lite::future::block_on(completion));
         }
@@ -159,14 +173,26 @@ fn bytes_of(bufs: &[Bytes]) -> usize {
 
 fn serve(requests: Receiver<Request>) {
     let mut last_priority = 0;
-    for Request { fd, pos, bufs, priority, completer } in requests {
+    let (run_queue, mut queued_ns) = (RunQueueClock::of_this_thread(), 0);
+    for (number, Request { fd, pos, bufs, priority, sent_ns, completer }) in requests.enumerate() {
         if std::mem::replace(&mut last_priority, priority) != priority {
             // The permission granted at startup may have been revoked.
             let _ = realtime::set_class(priority);
         }
         let begin = now_ns();
         let result = fd.map_or(Ok(()), |fd| write_all(&fd, pos, bufs));
-        completer.complete((result, now_ns() - begin));
+        let (end, queued_before) = (now_ns(), queued_ns);
+        if end - sent_ns >= EXAMINED_NS_MIN {
+            queued_ns = run_queue.read_ns();
+        }
+        completer.complete((
+            result,
+            end - begin,
+            queued_ns.saturating_sub(queued_before).min(end - sent_ns),
+        ));
+        if number.is_multiple_of(UNEXAMINED_MAX) {
+            queued_ns = run_queue.read_ns();
+        }
     }
 }
 

@@ -42,6 +42,7 @@ mod reactor;
 mod readiness;
 mod realtime;
 mod ring;
+mod run_queue_clock;
 mod run_queues;
 mod shard;
 mod shared_streams;

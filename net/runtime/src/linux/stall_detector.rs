@@ -10,10 +10,12 @@ use std::time::Duration;
 
 use limiter::LogLimiter;
 
-use super::thread_usage::{RunQueueClock, Usage};
+use super::run_queue_clock::RunQueueClock;
+use super::thread_usage::Usage;
 use crate::load::{Load, STALL_MIN};
 use crate::recorder::{self, Cause, Event, EventKind, Span, Times, last_stop};
 
+const POLLING: &str = "polling";
 /// The default time slice.
 const PAUSE_NS_MIN: u64 = 500_000;
 const SAMPLE_INTERVAL_NS: u64 = 2_000_000;
@@ -101,7 +103,7 @@ impl StallDetector {
     /// Ends a round of polling that found nothing. The sample is taken early here, so that the
     /// request which ends the polling does not wait for it.
     pub fn spun_until(&mut self, now_ns: u64) {
-        self.advance(now_ns, "polling", SAMPLE_INTERVAL_NS / 2);
+        self.advance(now_ns, POLLING, SAMPLE_INTERVAL_NS / 2);
     }
 
     /// Ends the stretch in which `activity` ran, and returns when the next begins.
@@ -132,11 +134,12 @@ impl StallDetector {
         self.sample();
         (self.since_ns - began_ns >= PAUSE_NS_MIN).then(|| {
             let stretch = Span::from_nanos(began_ns, self.since_ns);
-            record(
-                activity,
-                stretch,
-                self.usage.explain(&before, stretch.duration(), stopped(stretch)),
-            )
+            let mut times = self.usage.explain(&before, stretch.duration(), stopped(stretch));
+            // The kernel charges interrupts and some pauses of a hypervisor to the running thread.
+            if activity == POLLING {
+                times[Cause::Host] += std::mem::take(&mut times[Cause::Cpu]);
+            }
+            record(activity, stretch, times)
         })
     }
 

@@ -1,7 +1,5 @@
 //! What the kernel has counted for the calling thread, and the causes of a pause that follow from it.
 
-use std::fs::File;
-use std::os::unix::fs::FileExt;
 use std::time::Duration;
 
 use crate::recorder::{Cause, Times};
@@ -13,7 +11,7 @@ const FAULT_NS: u64 = 2_000;
 #[derive(Clone, Copy, Default)]
 pub(super) struct Usage {
     pub cpu_ns: u64,
-    /// The time for which the thread was ready to run; see [`RunQueueClock`].
+    /// The time for which the thread was ready to run; see `run_queue_clock.rs`.
     pub queued_ns: u64,
     system_ns: u64,
     faults: u64,
@@ -66,22 +64,6 @@ impl Usage {
             (Cause::Host, u64::MAX),
         ];
         Times::divide(pause, claims)
-    }
-}
-
-/// The time that a thread has waited for a CPU. It stays 0 on a kernel that does not count it.
-pub(super) struct RunQueueClock(Option<File>);
-
-impl RunQueueClock {
-    pub fn of_this_thread() -> RunQueueClock {
-        RunQueueClock(File::open("/proc/thread-self/schedstat").ok())
-    }
-
-    pub fn read_ns(&self) -> u64 {
-        let mut line = [0; 64];
-        let length = self.0.as_ref().and_then(|it| it.read_at(&mut line, 0).ok()).unwrap_or(0);
-        let field = line[..length].split(|byte| *byte == b' ').nth(1);
-        field.and_then(|it| str::from_utf8(it).ok()?.parse().ok()).unwrap_or(0)
     }
 }
 

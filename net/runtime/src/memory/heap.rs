@@ -43,12 +43,13 @@ impl Pages {
 
     /// Takes the page faults on the calling thread. It does nothing before Linux 5.14.
     pub fn populate(self) {
-        /// The call holds the lock for which a shard's `mmap` waits.
+        /// The call holds the lock for which a shard's `mmap` waits, and maybe the shard's CPU.
         const STEP_BYTES: usize = 128 << 10;
         for start in self.0.clone().step_by(STEP_BYTES) {
             let bytes = STEP_BYTES.min(self.0.end - start);
             // SAFETY: the call changes no byte, and fails for an unmapped address.
             unsafe { libc::madvise(start as _, bytes, libc::MADV_POPULATE_WRITE) };
+            std::thread::yield_now();
         }
     }
 }

@@ -34,7 +34,7 @@ pub struct Excerpt {
 
 #[derive(Default)]
 pub(super) struct History {
-    timeline: Timeline,
+    pub timeline: Timeline,
     /// Each with the time at which it began.
     seconds: VecDeque<(Instant, Excerpt)>,
 }

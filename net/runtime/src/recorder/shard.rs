@@ -38,6 +38,11 @@ pub fn record(event: Event) -> Event {
     HISTORY.with_borrow_mut(|history| history.add_event(event))
 }
 
+/// Records a part of a write in which the writing thread waited for a CPU, not for the drive.
+pub fn record_writer_delay(delay: Span) {
+    HISTORY.with_borrow_mut(|history| history.timeline.add_writer_delay(delay));
+}
+
 /// The span of a produce that is completing, if it is slow. It does not read the clock.
 ///
 /// A request has no time of arrival, so a topic's first produce after a pause is taken to have

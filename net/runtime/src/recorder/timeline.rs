@@ -1,6 +1,6 @@
 //! A shard's latest pauses and waits for a drive, from which a produce's time is explained.
 //!
-//! Invariant: each list is in the order of its ends. Pauses do not overlap, but waits may.
+//! Invariant: pauses and waits are in the order of their ends. Only waits may overlap.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -15,6 +15,7 @@ const ENTRIES_MAX: usize = 4096;
 pub(super) struct Timeline {
     pauses: VecDeque<(Span, Times)>,
     waits: VecDeque<Span>,
+    writer_delays: VecDeque<Span>,
 }
 
 fn push<T>(ring: &mut VecDeque<T>, entry: T) {
@@ -27,6 +28,10 @@ fn push<T>(ring: &mut VecDeque<T>, entry: T) {
 impl Timeline {
     pub fn add_wait(&mut self, wait: Span) {
         push(&mut self.waits, wait);
+    }
+
+    pub fn add_writer_delay(&mut self, delay: Span) {
+        push(&mut self.writer_delays, delay);
     }
 
     /// Adds a pause. If the shard slept in a write of its own, corrects `times` to say so.
@@ -65,7 +70,11 @@ impl Timeline {
             }
             times.add_up_to(causes, paused);
         }
-        times[cause] += waited.as_nanos() as u64;
+        let delays = self.writer_delays.iter().rev().take_while(|it| it.end > handled.start);
+        let delayed: Duration =
+            delays.filter(|_| cause == Cause::Drive).map(|it| it.overlap(handled)).sum();
+        let claims = [(Cause::OtherThreads, delayed.as_nanos() as u64), (cause, u64::MAX)];
+        times.add_up_to(&Times::divide(waited, claims), waited);
         times
     }
 
@@ -90,7 +99,6 @@ mod tests {
     use super::*;
     use Cause::{Cpu, Drive, Follower, Locks, Stopped};
 
-    /// The causes of a produce that was read at 100 and ended at 200.
     fn explain(
         awaited: Awaited,
         waits: &[(u64, u64)],
@@ -100,6 +108,11 @@ mod tests {
         waits.iter().for_each(|it| timeline.add_wait(Span::from_nanos(it.0, it.1)));
         let paused = Span::from_nanos(pause.0, pause.1);
         timeline.add_pause(paused, &mut Times::divide(paused.duration(), [(pause.2, u64::MAX)]));
+        causes(&timeline, awaited)
+    }
+
+    /// The causes of a produce that was read at 100 and ended at 200.
+    fn causes(timeline: &Timeline, awaited: Awaited) -> Vec<(Cause, u64)> {
         let span = Span::from_nanos(100, 200);
         let (topic, received) = ([0; 16], span.start);
         let produce = Produce { topic, partition: 0, offset: None, received, span, awaited };
@@ -118,6 +131,14 @@ mod tests {
     fn a_write_that_a_pause_has_stretched_is_not_blamed() {
         let causes = explain(Awaited::Drive, &[(100, 200)], (105, 195, Stopped));
         assert_eq!(causes, [(Drive, 10), (Stopped, 90)]);
+    }
+
+    #[test]
+    fn a_writer_that_waits_for_a_cpu_is_not_a_slow_drive() {
+        let mut timeline = Timeline::default();
+        timeline.add_writer_delay(Span::from_nanos(100, 180));
+        timeline.add_wait(Span::from_nanos(100, 200));
+        assert_eq!(causes(&timeline, Awaited::Drive), [(Cause::OtherThreads, 80), (Drive, 20)]);
     }
 
     #[test]
