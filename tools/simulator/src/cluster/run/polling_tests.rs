@@ -16,6 +16,7 @@ use runtime::Mutant;
 use runtime::sim::World;
 use runtime::time::{Instant, sleep, timeout, wall_clock_ms};
 use std::net::SocketAddr;
+use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -254,8 +255,11 @@ fn assert_ends<F: Future<Output = ()> + 'static>(scenario: fn(Rc<Cluster>) -> F)
         let world = World::with_seed(seed);
         let (cluster, _) = form(&world, Features::default());
         let scenario = scenario(cluster.clone());
-        let ended = cluster.world.run(async { timeout(SCENARIO_TIMEOUT, scenario).await });
+        let run = || cluster.world.run(async { timeout(SCENARIO_TIMEOUT, scenario).await });
+        // The observer must not keep the world of a failed run alive until its thread ends.
+        let ended = catch_unwind(AssertUnwindSafe(run));
         raft_group::observer::observe(None);
+        let ended = ended.unwrap_or_else(|panic| resume_unwind(panic));
         assert!(ended.is_ok(), "seed {seed}");
         assert_eq!(cluster.violations.take(), Vec::<String>::new(), "seed {seed}");
     }
