@@ -31,7 +31,8 @@ impl Jars {
         let sources = clients::folder("java");
         let jars = Self::resolve(cache, "next-jars", sources.join("next/pom.xml"))?;
         let renamed = &[(crate::tools::CONFIGS, "org.apache.kafka.tools.ConfigCommand")];
-        Self { renamed, ..jars }.compile(cache, "next-programs", &[sources.join("src")])
+        let programs = [sources.join("src"), sources.join("next/src")];
+        Self { renamed, ..jars }.compile(cache, "next-programs", &programs)
     }
 
     /// The libraries that print schemas, with the program that uses them.
