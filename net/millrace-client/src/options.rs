@@ -69,7 +69,7 @@ pub struct Options {
     pub stop_on_failure: bool,
     /// Makes the producer transactional, and fences earlier producers with this id. Default: none.
     pub transactional_id: Option<String>,
-    /// A transactional client connects, but fences nobody and stays out of its group until
+    /// A transactional client connects, but fences no producer and stays out of its group until
     /// [`Producer::take_over`](crate::Producer::take_over). Default: no.
     pub standby: bool,
     /// The broker aborts a transaction that is open for longer. Default: 60 s.

@@ -1,6 +1,6 @@
 //! Frees the entries of a shard's groups in bounded steps, within the time slice.
 //!
-//! Each step decides anew what a group may drop (`group_retention.rs`), so anything may happen to
+//! Each step decides again what a group may drop (`group_retention.rs`), so anything may happen to
 //! the group between two steps. A cancelled call only leaves more entries for the next call.
 
 use std::collections::BTreeMap;

@@ -299,7 +299,7 @@ impl Member {
         has_expired
     }
 
-    /// A failed producer replaces nobody, and a fenced one ends its subscription. Returns whether
+    /// A failed producer replaces no member, and a fenced one ends its subscription. Returns whether
     /// this call has ended it.
     pub fn on_producer_failed(
         &mut self,

@@ -2,7 +2,7 @@
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Fencing {
-    /// The producer fences nobody until it takes over.
+    /// The producer fences no other until it takes over.
     Standby,
     /// An earlier producer may still commit.
     Pending,
