@@ -2,7 +2,7 @@
 //!
 //! Every node reads all versions up to [`FormatVersion::LATEST`], and writes a new format only once
 //! the metadata log has finalized its version. Kafka's tools see it as the feature
-//! `millrace.format.version` (KIP-584). `docs/operate/upgrades.md` lists what each version adds.
+//! `millrace.format.version` (KIP-584). `docs/internals/format-versions.md` lists what each adds.
 //!
 //! Invariant: the finalized version never decreases.
 
@@ -22,29 +22,25 @@ impl FormatVersion {
     pub const V1: FormatVersion = FormatVersion(1);
     /// Adds the finalized version itself and nodes that are only controllers.
     pub const V2: FormatVersion = FormatVersion(2);
-    /// Adds the records and entry items that `docs/operate/upgrades.md` lists under version 3.
+    /// Adds the records and entry items of version 3.
     pub const V3: FormatVersion = FormatVersion(3);
-    /// Adds the topic configs and peer calls that `docs/operate/upgrades.md` lists under version 4.
+    /// Adds the topic configs and peer calls of version 4.
     pub const V4: FormatVersion = FormatVersion(4);
-    /// Adds the records, entry items and peer calls that `docs/operate/upgrades.md` lists under
-    /// version 5.
+    /// Adds the records, entry items and peer calls of version 5.
     pub const V5: FormatVersion = FormatVersion(5);
-    /// Adds the entries that `docs/operate/upgrades.md` lists under version 6.
+    /// Adds the entries of version 6.
     pub const V6: FormatVersion = FormatVersion(6);
-    /// Adds the records, files, objects and peer calls that `docs/operate/upgrades.md` lists under
-    /// version 7.
+    /// Adds the records, files, objects and peer calls of version 7.
     pub const V7: FormatVersion = FormatVersion(7);
     /// Adds runs: the extents of groups with several voters.
     pub const V8: FormatVersion = FormatVersion(8);
-    /// Adds the records, configs, objects and peer calls that `docs/operate/upgrades.md` lists
-    /// under version 9.
+    /// Adds the records, configs, objects and peer calls of version 9.
     pub const V9: FormatVersion = FormatVersion(9);
     /// Adds segments whose deleted records are freed in place.
     pub const V10: FormatVersion = FormatVersion(10);
     /// Adds `millrace.class`, with its Raft groups and peer connections.
     pub const V11: FormatVersion = FormatVersion(11);
-    /// Adds the frames, records, objects and peer calls that `docs/operate/upgrades.md` lists under
-    /// version 12.
+    /// Adds the frames, records, objects and peer calls of version 12.
     pub const V12: FormatVersion = FormatVersion(12);
     /// Adds extents on nodes with several drives, and stubs for the runs that no voter can supply.
     pub const V13: FormatVersion = FormatVersion(13);
