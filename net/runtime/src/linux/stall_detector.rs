@@ -38,6 +38,8 @@ pub(super) struct StallDetector {
     since_ns: u64,
     /// The counters at that time. The CPU time is extrapolated.
     usage: Usage,
+    /// The counters of the last sample.
+    sampled: Usage,
     /// The length of the stretches since the last sample.
     unsampled_ns: u64,
     run_queue: RunQueueClock,
@@ -50,6 +52,7 @@ impl StallDetector {
             load,
             since_ns: u64::MAX,
             usage: Usage::default(),
+            sampled: Usage::default(),
             unsampled_ns: SAMPLE_INTERVAL_NS,
             run_queue: RunQueueClock::of_this_thread(),
             limiter: StallLog::default(),
@@ -149,7 +152,13 @@ impl StallDetector {
         for _ in 0..SAMPLE_ATTEMPTS {
             let cpu_ns = self.load.cpu_ns();
             self.usage = Usage::read();
-            (self.usage.cpu_ns, self.usage.queued_ns) = (cpu_ns, self.run_queue.read_ns());
+            self.usage.cpu_ns = cpu_ns;
+            // A thread that has kept its CPU has not waited for one.
+            self.usage.queued_ns = match self.usage.has_switched(&self.sampled) {
+                true => self.run_queue.read_ns(),
+                false => self.sampled.queued_ns,
+            };
+            self.sampled = self.usage;
             let began_ns = std::mem::replace(&mut self.since_ns, super::time::now_ns());
             if self.since_ns - began_ns < PAUSE_NS_MIN / 2 {
                 break;
