@@ -11,7 +11,7 @@ use crate::node::{Node, eventually};
 
 const BATCH_BYTES: usize = 1_000_000;
 /// Below `millrace.extent.min.bytes`, so batches that are sent one at a time go through the WAL.
-const INLINE_BATCH_BYTES: usize = 200_000;
+const INLINE_BATCH_BYTES: usize = 100_000;
 /// More than the WAL takes with the files that a node plans for a volume of 128 MiB.
 const LARGE_WAL_BYTES: u64 = 24 << 20;
 const KEEP_ALL: [(&str, &str); 1] = [("retention.ms", "-1")];

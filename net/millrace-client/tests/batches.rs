@@ -8,7 +8,7 @@ use protocol::ApiKey;
 use crate::mock::{Fault, options};
 use crate::producing::{assert_written_in_order, outcomes, warm};
 
-/// The default of `millrace.extent.min.bytes`.
+/// The default of `millrace.extent.min.bytes` in 0.4, which is above today's.
 const EXTENT_BYTES_MIN: usize = 224 << 10;
 
 #[test]

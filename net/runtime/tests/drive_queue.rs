@@ -59,7 +59,7 @@ async fn commit(wal: &DirectFile, count: usize, is_announced: bool) -> Vec<Durat
     let mut latencies = Vec::new();
     for _ in 0..count {
         if is_announced {
-            wal.expect_small_commits();
+            wal.expect_small_commits(runtime::fs::SmallCommit::Standard);
         }
         let began = Instant::now();
         wal.write_durable(0, vec![AlignedBuf::zeroed(4096).freeze()]).await.unwrap();
@@ -128,7 +128,7 @@ fn every_class_gets_its_share_and_background_tasks_are_upkeep() {
 fn a_stalled_operation_does_not_stop_the_others() {
     on_a_drive(|node| async move {
         let (wal, file) = (open_wal().await, file_of("/log", 2 * MIB).await);
-        commit(&wal, 1, true).await;
+        wal.expect_small_commits(runtime::fs::SmallCommit::Latency);
         let set_stall = |stall| {
             node.with_disk(|disk| {
                 (disk.faults_mut().stall, disk.faults_mut().stall_time) =

@@ -156,14 +156,14 @@ fn bulk_writes_and_reads_in_pieces_keep_every_byte() {
         let file = File::open(dir.join("log"), &OpenOptions::READ_WRITE_CREATE).await.unwrap();
         let content = Bytes::from_iter((0..3_000_001u32).map(|n| (n % 251) as u8));
         for part in [0..7, 7..70_000, 70_000..2_000_000, 2_000_000..content.len()] {
-            wal.expect_small_commits();
+            wal.expect_small_commits(runtime::fs::SmallCommit::Latency);
             let bufs = content[part.clone()].chunks(50_001).map(|it| content.slice_ref(it));
             file.write_vectored_at(part.start as u64, bufs.collect()).await.unwrap();
         }
         file.sync_data().await.unwrap();
         for is_prefetched in [false, true] {
             file.drop_cached(0, content.len() as u64);
-            wal.expect_small_commits();
+            wal.expect_small_commits(runtime::fs::SmallCommit::Latency);
             if is_prefetched {
                 file.prefetch(1, content.len());
             }

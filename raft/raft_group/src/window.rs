@@ -108,6 +108,11 @@ impl Window {
         self.frame.bytes_mut(range)
     }
 
+    /// See [`FrameBuilder::ends_with_verified_batch`].
+    pub fn ends_with_verified_batch(&mut self, start: usize) {
+        self.frame.ends_with_verified_batch(start);
+    }
+
     /// All bytes appended so far.
     pub fn payload(&self) -> &[u8] {
         self.frame.payload()

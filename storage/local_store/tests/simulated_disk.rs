@@ -154,7 +154,7 @@ fn a_failed_sync_of_one_piece_of_a_bulk_write_fails_the_log() {
                 let (path, operation) = ("*.log".to_owned(), DiskOperation::Sync);
                 disk.fail(FaultRule { path, operation, error: ErrorKind::Other, times: 1 });
             });
-            wal.expect_small_commits();
+            wal.expect_small_commits(runtime::fs::SmallCommit::Latency);
             let batch = model.append(&[2], 300_000, Codec::None);
             let written = match is_extent {
                 true => log.write_extent(&[], batch, |_| true).await.map(drop),
@@ -366,7 +366,7 @@ fn small_commits_stay_fast_while_a_wal_file_is_created_and_another_is_deleted() 
         write_frames(&wal, 15).await;
         let (mut slowest, created) = (Duration::ZERO, wal.stats().files_created);
         for _ in 0..500 {
-            wal.expect_small_commits();
+            wal.expect_small_commits(runtime::fs::SmallCommit::Latency);
             wal.seal(FrameBuilder::copy_of(b"order", None), FrameTag::default()).unwrap();
             let began = runtime::time::Instant::now();
             wal.write_queued().await.unwrap();
@@ -376,6 +376,34 @@ fn small_commits_stay_fast_while_a_wal_file_is_created_and_another_is_deleted() 
         assert_eq!((wal.stats().files_created, wal.spare_bytes()), (created + 1, 0));
         // Zeroing the file of 16 MiB takes the drive 170 ms.
         assert!(slowest < Duration::from_millis(10), "{slowest:?}");
+    });
+}
+
+#[test]
+fn large_writes_zero_no_wal_file_and_small_ones_then_move_to_a_zeroed_one() {
+    on_a_disk(|node| async move {
+        let wal = new_wal().await;
+        wal.settle().await.unwrap();
+        node.with_disk(|disk| disk.faults_mut().bytes_per_second = Some(1_000_000_000));
+        let zeroed = |wal: &Wal| node.with_disk(|it| it.moved_bytes()) - wal.stats().written_bytes;
+        write_frames(&wal, 52).await;
+        assert!(zeroed(&wal) < 1 << 20, "{}", zeroed(&wal));
+        let unwritten = wal.durable_end().file;
+        for _ in 0..100 {
+            wal.seal(FrameBuilder::copy_of(b"order", None), FrameTag::default()).unwrap();
+            wal.write_queued().await.unwrap();
+            wal.settle().await.unwrap();
+        }
+        assert!(zeroed(&wal) >= 32 << 20);
+        assert_eq!((wal.durable_end().file, wal.stats().file_waits), (unwritten + 1, 0));
+        drop(wal);
+        let reader =
+            WalReader::open(Path::new("/wal"), ReplayPoint::START, WriteBackend::default());
+        let (mut reader, mut frames) = (reader.await.unwrap(), 0);
+        while reader.next().await.unwrap().is_some() {
+            frames += 1;
+        }
+        assert_eq!(frames, 152);
     });
 }
 

@@ -1,5 +1,10 @@
 //! CRC-32C, the checksum of batches.
 
+use crate::{BatchHeader, layout};
+
+/// Reading a smaller batch again is cheaper than combining checksums.
+pub const COMBINED_BYTES_MIN: usize = 8 << 10;
+
 /// CRC-32C (Castagnoli) of `bytes`, as stored in a batch header.
 pub fn crc32c(bytes: &[u8]) -> u32 {
     ::crc32c::crc32c(bytes)
@@ -8,6 +13,17 @@ pub fn crc32c(bytes: &[u8]) -> u32 {
 /// The CRC-32C of the bytes whose checksum is `crc`, followed by `bytes`.
 pub fn crc32c_append(crc: u32, bytes: &[u8]) -> u32 {
     ::crc32c::crc32c_append(crc, bytes)
+}
+
+/// As [`crc32c_append`] for one batch, whose own checksum must have been verified.
+pub fn crc32c_append_batch(crc: u32, batch: &[u8]) -> u32 {
+    match BatchHeader::parse(batch) {
+        Ok(header) if header.size == batch.len() && header.size >= COMBINED_BYTES_MIN => {
+            let (before, covered) = batch.split_at(layout::ATTRIBUTES);
+            crc32c_combine(crc32c_append(crc, before), header.crc, covered.len())
+        }
+        _ => crc32c_append(crc, batch),
+    }
 }
 
 /// The CRC-32C of the bytes whose checksum is `first`, followed by `second_len` bytes whose

@@ -29,7 +29,9 @@ pub use append::{
     RejectionKind, Scratch, Stored, Validated, validate_for_append, validate_form,
 };
 pub use builder::{BatchBuilder, BuildError, NextRecord, ProducerFields};
-pub use checksum::{crc32c, crc32c_append, crc32c_combine};
+pub use checksum::{
+    COMBINED_BYTES_MIN, crc32c, crc32c_append, crc32c_append_batch, crc32c_combine,
+};
 pub use codec::{Codec, CodecError, Compressor, Decompressor, Levels};
 pub use control::{ControlType, EndTxnMarker};
 pub use error::BatchError;

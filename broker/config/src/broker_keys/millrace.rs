@@ -46,9 +46,9 @@ pub(super) const KEYS: &[Key] = &[
     list("millrace.protected.topics", V7).default("").dynamic()
         .applied("Topics that cannot be deleted or trimmed, in addition to _schemas and the internal topics. A name that ends with * is a prefix, and !NAME lifts the protection of one topic."),
     long("millrace.wal.file.bytes", V1).default("134217728").valid(Between(1 << 20, 1 << 34))
-        .applied("Maximum size of a WAL file; if unset, 1/64 of the data volume per shard where that is smaller, but at least 2 MiB. The first file is 4 MiB, and each new one is twice the size of the previous. Files are zeroed once, then written in place and recycled. A batch must fit into a file of this size and is limited to 32 MiB, regardless of message.max.bytes."),
+        .applied("Maximum size of a WAL file; if unset, 1/64 of the data volume per shard where that is smaller, but at least 2 MiB. The first file is 4 MiB, and each new one is twice the size of the previous. Files are written in place and recycled. A batch must fit into a file of this size and is limited to 32 MiB, regardless of message.max.bytes."),
     // The full batches of a client with a limit of 256 KiB end a little below that limit.
-    int("millrace.extent.min.bytes", V1).default("229376").valid(Between(0, 1 << 25))
+    int("millrace.extent.min.bytes", V1).default("114688").valid(Between(0, 1 << 25))
         .applied("Size from which the pending batches of a partition are written only once, to their segment, with a reference in the WAL; 0 writes every batch to the WAL first. Does not apply to partitions with two replicas, or to replicated topics of the latency class."),
     long("millrace.memory.bytes", V1).valid(AtLeast(MEMORY_BYTES_MIN)).high()
         .applied("Memory budget of the node, for caches, requests, responses and partitions; clients are slowed down to stay within it. Unset: 70% of the cgroup's memory limit, or half of the RAM where there is none."),

@@ -20,10 +20,10 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
-use config::{ConditionalAppend, Durability, TopicConfig};
+use config::TopicConfig;
 use context::{Images, ShardContext};
 use metadata::Offset;
-use partition::{AppendOutcome, BatchSource};
+use partition::BatchSource;
 use raft_group::{ProposeError, WindowFull};
 use record::{BatchHeader, BatchRejection, Scratch, Stored, Validated};
 use runtime::Mutant;
@@ -33,17 +33,17 @@ use runtime::time::{Instant, wall_clock_ms};
 
 use crate::acks::acknowledger::Acknowledger;
 use crate::acks::append_error::{AppendError, Rejected, will_be_retried};
-use crate::acks::append_part::{AppendPart, AppendResponse, Appended, Origin, Proposal};
-use crate::acks::queued_acks::{PENDING_INDEX, QueuedAcks};
+use crate::acks::append_part::{AppendPart, AppendResponse, Appended, Origin};
+use crate::acks::queued_acks::QueuedAcks;
 use crate::acks::replica_acks::ReplicaAcks;
 use crate::append::check::{AppendCheck, PendingCheck, is_checked, run_check};
-use crate::append::condition::check_condition;
 use crate::append::large_batch::LargeBatches;
+use crate::append::placement::Placement;
 use crate::append::queue::WaitingParts;
 use crate::append::rules::{is_rejected_by_the_log, validate};
 use crate::append::validation::Validation;
 use crate::extents::queue::ExtentQueues;
-use crate::format::entry::{self, ItemKind};
+use crate::format::entry;
 use crate::handles::backlog::Backlog;
 use crate::handles::disk_state::DiskState;
 use crate::handles::raft::{Raft, raft_durability};
@@ -51,7 +51,7 @@ use crate::hooks::hook::Hook;
 use crate::leadership::tracker::LeaderTracker;
 use crate::partitions::partition::Partition;
 use crate::partitions::table::Partitions;
-use crate::partitions::waiters::{ProduceJoin, ProduceTicket};
+use crate::partitions::waiters::ProduceJoin;
 use crate::producers::limiter::ProducerLimiter;
 use crate::producers::retries::RetryTracker;
 use crate::spill::access::{check_online_replicas, rejects_as_offline};
@@ -72,12 +72,12 @@ enum Attempt {
 
 /// The state shared by the parts of one append request.
 pub(crate) struct Request<'a> {
-    origin: Origin,
-    source_of: &'a dyn Fn(&AppendPart) -> BatchSource,
+    pub origin: Origin,
+    pub source_of: &'a dyn Fn(&AppendPart) -> BatchSource,
     now_ms: i64,
-    producer_clock_ms: i64,
-    join: &'a Rc<ProduceJoin>,
-    queued: QueuedAcks,
+    pub producer_clock_ms: i64,
+    pub join: &'a Rc<ProduceJoin>,
+    pub queued: QueuedAcks,
 }
 
 /// Appends batches to partitions.
@@ -326,11 +326,16 @@ impl Appender {
             &config,
             all,
         )?;
+        let place = |validated: &Validated, replica_acks| {
+            let placement =
+                Placement { appender: self, partition: &partition, part, validated, request };
+            Ok(placement.place(replica_acks)?.map_or(Attempt::NoRoom, Attempt::Done))
+        };
         if is_marker {
             let header = BatchHeader::parse(&part.records).map_err(BatchRejection::Corrupt)?;
             let validated = Validated { header, stored: Stored::AsSent };
             let replica_acks = replica_acks.filter(|acks| *acks != ReplicaAcks::Held);
-            return self.place(&partition, &config, part, &validated, replica_acks, request);
+            return place(&validated, replica_acks);
         }
         let (records, now_ms) = (&part.records, request.now_ms);
         let validated = validate(&self.scratch, records, &config, origin, now_ms, validation)?;
@@ -349,128 +354,7 @@ impl Appender {
         if let Origin::Client { sender, .. } = origin {
             self.producers.admit_producer(&partition, &validated.header, sender)?;
         }
-        self.place(&partition, &config, part, &validated, replica_acks, request)
-    }
-
-    fn place(
-        &self,
-        partition: &Rc<Partition>,
-        config: &TopicConfig,
-        part: &AppendPart,
-        validated: &Validated,
-        replica_acks: Option<ReplicaAcks>,
-        request: &Request<'_>,
-    ) -> Result<Attempt, AppendError> {
-        let memory = config.durability == Durability::Memory && !validated.header.is_control();
-        let mut state = partition.state.borrow_mut();
-        let stored = validated.bytes(&part.records);
-        if !self.leadership.bind_metadata(partition, state.group())? {
-            return Ok(Attempt::NoRoom);
-        }
-        // Coordinators load their partitions early in a start, before corrupt extents are evicted.
-        let size = (request.origin != Origin::Coordinator).then_some(stored.len());
-        let queues = &self.extent_queues;
-        let open = || self.raft.open_window(state.group(), raft_durability(config));
-        let mut window = match (!queues.takes(partition, &state, size)).then(open).transpose() {
-            Ok(window) => window,
-            Err(ProposeError::Backlog { .. }) => return Ok(Attempt::NoRoom),
-            Err(ProposeError::Stopped) => return Err(AppendError::Stopping),
-            Err(_) => return Err(AppendError::NotLeader),
-        };
-        // The commit of a queued batch implies that a majority holds it.
-        let is_implied =
-            |it| it == ReplicaAcks::Held || Mutant::QueuedBatchSkipsReplicaAcks.is_on();
-        let replica_acks = replica_acks.filter(|it| window.is_some() || !is_implied(*it));
-        let bytes = entry::ITEM_HEADER_BYTES + stored.len();
-        match window.as_ref().map_or_else(|| queues.check_room(bytes), |it| it.check_room(bytes)) {
-            Ok(()) => {}
-            Err(WindowFull::Later { .. }) => return Ok(Attempt::NoRoom),
-            // No topic config allows more. A client that gets MESSAGE_TOO_LARGE splits the batch.
-            Err(WindowFull::Never { bytes, bytes_max }) => {
-                return Err(BatchRejection::TooLarge { size: bytes, max: bytes_max }.into());
-            }
-        }
-        let batch = &validated.header;
-        if self.retries.hold_back(partition.id, batch) && !state.continues(batch) {
-            return Err(AppendError::TooEarly);
-        }
-        if config.conditional_append != ConditionalAppend::Off
-            && request.origin != Origin::Coordinator
-            && !batch.is_control()
-        {
-            check_condition(&state, batch, record::layout::expected_offset(&part.records))?;
-        }
-        let known = state.producers().counts();
-        let outcome = state.propose(batch, (request.source_of)(part), request.producer_clock_ms)?;
-        self.retries.record_appended(partition.id, batch);
-        self.producers.count_added(known, state.producers().counts());
-        if let Origin::Client { sender, .. } = request.origin
-            && state.producers().counts().states > known.states
-        {
-            self.producers.count_sender(sender);
-        }
-        match (outcome, &mut window) {
-            (AppendOutcome::Appended { base_offset, .. }, Some(window)) => {
-                let header =
-                    entry::item_header(ItemKind::Batch, memory, partition.id, stored.len());
-                let at = window.append_all(&[&header, stored]).expect("room was checked");
-                let copy = window.bytes_mut(at.start + header.len()..at.end);
-                validated.patch(copy);
-                record::stamp(copy, base_offset, state.leader_epoch());
-            }
-            (AppendOutcome::Appended { base_offset, .. }, None) => {
-                queues.push(partition, &state, &part.records, validated, base_offset);
-            }
-            (AppendOutcome::Duplicate(_), _) => {}
-        }
-        // The original of a duplicate batch is already in the log or in this window.
-        let index =
-            window.map_or(PENDING_INDEX, |it| it.ticket().index.0 - u64::from(it.is_empty()));
-        let replica_acks = replica_acks.map(|replica_acks| (state.group(), replica_acks, index));
-        let log_start_offset = state.earliest_offset();
-        let (base_offset, last_offset, log_append_time_ms) = match outcome {
-            AppendOutcome::Appended { base_offset, last_offset } => {
-                self.shard.metrics.produce_batches.add(1);
-                self.shard.metrics.produce_bytes.add(stored.len() as u64);
-                self.shard.metrics.produce_records.add(batch.data_records());
-                partition.traffic.count_in(batch.data_records(), stored.len());
-                partition.load.count_in(stored.len());
-                queues.count_batch(partition, stored.len());
-                (base_offset, last_offset, validated.log_append_time_ms())
-            }
-            AppendOutcome::Duplicate(b) => {
-                self.shard.metrics.produce_duplicates.add(1);
-                (b.base_offset, b.last_offset, b.timestamp)
-            }
-        };
-        let committed = last_offset < state.high_watermark();
-        if !committed && !matches!(replica_acks, Some((_, ReplicaAcks::Held, _))) {
-            partition
-                .waiters
-                .borrow_mut()
-                .wait_commit(last_offset, ProduceTicket::take(request.join));
-        }
-        if let Some((group, replica_acks, index)) = replica_acks
-            && index != PENDING_INDEX
-            && !(committed && replica_acks == ReplicaAcks::Held)
-        {
-            self.acknowledger.wait_replica_acks(group, replica_acks, index, request.join);
-        }
-        let proposal = Proposal {
-            incarnation: partition.incarnation,
-            leadership_generation: state.leadership_generation(),
-            replica_acks,
-        };
-        drop(state);
-        let appended = Appended {
-            base_offset: Offset(base_offset),
-            last_offset: Offset(last_offset),
-            log_append_time_ms,
-            log_start_offset: Offset(log_start_offset),
-            proposal,
-        };
-        request.queued.watch(&self.acknowledger, &self.backlog, partition, &appended, request.join);
-        Ok(Attempt::Done(appended))
+        place(&validated, replica_acks)
     }
 }
 

@@ -4,6 +4,7 @@ pub(crate) mod appender;
 pub(crate) mod check;
 mod condition;
 pub(crate) mod large_batch;
+mod placement;
 mod queue;
 mod rules;
 pub(crate) mod stopwatch;

@@ -19,15 +19,17 @@ use raft_group::{
 };
 use record::BatchHeader;
 use runtime::Mutant;
+use runtime::time::Instant;
 
 use crate::acks::acknowledger::Acknowledger;
 use crate::acks::replica_acks::ReplicaAcks;
 use crate::apply::handover_stages::HandoverStages;
+use crate::apply::small_commits::SmallCommits;
 use crate::extents::queue::ExtentQueues;
 use crate::format::entry::{self, Item, ItemKind, Run};
 use crate::format::extent_ref::ExtentRef;
 use crate::format::run_ref::{RunRef, is_blank};
-use crate::handles::backlog::{Backlog, SMALL_BATCH_BYTES_MAX};
+use crate::handles::backlog::Backlog;
 use crate::handles::disk_state::DiskState;
 use crate::hooks::cluster_events::ClusterEvents;
 use crate::hooks::cold_logs::ColdLogs;
@@ -41,14 +43,13 @@ use crate::producers::limiter::ProducerLimiter;
 
 /// Batches below this size are copied out of their frames.
 const COPIED_BYTES_END: usize = 2048;
-/// A larger entry is bulk load, even if its batches are small.
-const SMALL_ENTRY_BYTES_MAX: usize = 32 << 10;
 
 #[derive(Default)]
 pub(crate) struct ApplyState {
     /// Partitions changed by the entry that is being applied; empty between entries.
     touched: RefCell<Vec<Rc<Partition>>>,
     loading_extents: Cell<usize>,
+    small_commits: SmallCommits,
 }
 
 /// Applies committed entries to the partitions, or defers them.
@@ -175,6 +176,7 @@ impl Applier {
                     self.tail.grew(cached_bytes(bytes));
                     self.backlog.mark_dirty(partition);
                     self.shard.node.memory.note_batch(bytes);
+                    self.state.small_commits.count(partition.id.topic, bytes, Instant::recent());
                     if bytes < COPIED_BYTES_END {
                         self.backlog.pin_unframed(cached_bytes(bytes));
                     }
@@ -250,8 +252,9 @@ impl Applier {
                 }
                 self.extent_queues.entry_committed(&self.wal, committed);
                 self.apply_items(group, &committed.payload, false);
-                if self.is_latency_sensitive(&committed.payload) {
-                    self.wal.expect_small_commits();
+                let (image, commits) = (self.images.borrow(), &self.state.small_commits);
+                if let Some(it) = commits.classify(&image, self.shard.count, &committed.payload) {
+                    self.wal.expect_small_commits(it);
                 }
             }
             EntryKind::Control | EntryKind::Empty | EntryKind::ConfChange
@@ -268,19 +271,6 @@ impl Applier {
         self.backlog.entry_applied(group, index, bytes);
         self.disk.count_written(bytes);
         self.producers.bound_producers();
-    }
-
-    /// Whether an entry is small, and begins with a client's small batch. A `memory` batch counts
-    /// too, because it is staged after all frames that the drive has yet to write. Markers and offset
-    /// commits do not count, because bulk loads write them too.
-    fn is_latency_sensitive(&self, payload: &Bytes) -> bool {
-        let Some(Ok(item)) = entry::items(payload).next() else { return false };
-        let images = self.images.borrow();
-        item.kind == ItemKind::Batch
-            && payload.len() <= SMALL_ENTRY_BYTES_MAX
-            && item.body.len() <= SMALL_BATCH_BYTES_MAX
-            && BatchHeader::parse(&item.body).is_ok_and(|header| !header.is_control())
-            && images.topic_by_id(item.partition.topic).is_some_and(|topic| !topic.internal)
     }
 
     /// Applies an `ExtentRef` entry. Returns the size of the batches that it has added.

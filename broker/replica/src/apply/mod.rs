@@ -6,3 +6,4 @@ pub(crate) mod handover_stages;
 pub(crate) mod lost_run;
 pub(crate) mod run_replay;
 pub(crate) mod salvage;
+mod small_commits;

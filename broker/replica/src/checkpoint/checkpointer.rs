@@ -27,6 +27,7 @@ use metadata::{METADATA_GROUP, METADATA_SHARD, PartitionId};
 use raft_group::{GroupError, RaftIndex};
 use runtime::Mutant;
 use runtime::fs::IoClass;
+use runtime::recorder::Timer;
 use runtime::task::yield_if_slice_used;
 use runtime::time::{Instant, sleep};
 
@@ -173,7 +174,8 @@ impl Checkpointer {
 
     /// Writes a checkpoint of everything applied so far.
     pub async fn checkpoint(&self, lock: &MaintenanceLock) -> Result<(), CheckpointFailure> {
-        self.checkpoint_and(lock, None).await
+        let timer = Timer::background("checkpoint");
+        self.checkpoint_and(lock, None).await.inspect(|()| _ = timer.stop(0))
     }
 
     /// Takes the maintenance lock and writes a checkpoint.

@@ -8,7 +8,6 @@ use std::time::Duration;
 
 use context::ShardContext;
 use local_store::wal::Wal;
-use runtime::recorder::Timer;
 use runtime::task::{self, Class};
 use runtime::time;
 
@@ -59,13 +58,10 @@ impl FlushTask {
 
     async fn flush_or_checkpoint(&self) -> Result<(), CheckpointFailure> {
         let lock = self.maintenance.lock().await;
-        let (timer, bytes) = (Timer::background("flush"), self.backlog.pinned.get());
         let moved = self.flusher.flush_to_segments(&lock).await.map_err(CheckpointFailure::from);
-        timer.stop(bytes as u64);
         let done = match moved {
             Ok(_) if self.checkpointer.checkpoint_is_due() => {
-                let timer = Timer::background("checkpoint");
-                self.checkpointer.checkpoint(&lock).await.inspect(|()| _ = timer.stop(0))
+                self.checkpointer.checkpoint(&lock).await
             }
             moved => moved.map(drop),
         };

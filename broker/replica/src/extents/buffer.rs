@@ -2,15 +2,12 @@
 
 use bytes::Bytes;
 use metadata::PartitionId;
-use record::{BatchHeader, layout};
 use runtime::fs::{ALIGNMENT, AlignedBuf, SLAB_BYTES, SlabRemainders};
 
 use crate::format::entry::{self, ITEM_HEADER_BYTES};
 
 /// Smaller buffers do not come from slabs, which a long-lived batch would pin.
 const SLAB_BUFFER_BYTES_MIN: usize = 32 << 10;
-/// Reading a smaller batch again is cheaper than combining checksums.
-const COMBINED_BYTES_MIN: usize = 16 << 10;
 
 /// The payload of a run, whose batches are aligned in memory as they will be in their segment.
 #[derive(Clone)]
@@ -49,14 +46,7 @@ impl ExtentBuffer {
 
     /// The CRC-32C of the payload, derived from those of its batches, which were verified.
     pub fn checksum(&self) -> u32 {
-        let add = |sum, batch: &Bytes| match BatchHeader::parse(batch) {
-            Ok(header) if batch.len() >= COMBINED_BYTES_MIN => {
-                let (before, covered) = batch.split_at(layout::ATTRIBUTES);
-                let sum = record::crc32c_append(sum, before);
-                record::crc32c_combine(sum, header.crc, covered.len())
-            }
-            _ => record::crc32c_append(sum, batch),
-        };
+        let add = |sum, batch: &Bytes| record::crc32c_append_batch(sum, batch);
         self.batches().iter().fold(record::crc32c(&self.payload[..ITEM_HEADER_BYTES]), add)
     }
 }
@@ -64,7 +54,7 @@ impl ExtentBuffer {
 #[cfg(test)]
 mod tests {
     use metadata::TopicId;
-    use record::BatchBuilder;
+    use record::{BatchBuilder, COMBINED_BYTES_MIN};
 
     use super::*;
 

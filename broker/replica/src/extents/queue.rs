@@ -37,7 +37,7 @@ use crate::partitions::partition::Partition;
 use crate::partitions::table::Partitions;
 
 /// A batch below this fraction of the minimum extent never starts a queue.
-pub(crate) const STARTING_BATCH_DIVISOR: usize = 8;
+pub(crate) const STARTING_BATCH_DIVISOR: usize = 4;
 /// A partition starts no queue while its small batches outweigh the large ones by this many.
 pub(super) const SMALL_BATCHES_MIN: usize = 128;
 /// With the default minimum, about 55 MB of large batches outweigh any history of small ones.

@@ -105,7 +105,7 @@ fn a_burst_among_small_batches_goes_through_the_wal_until_it_outweighs_them() {
         let mut next = |count, bytes| {
             Vec::from_iter(sequences.by_ref().take(count).map(|sequence| (sequence, bytes)))
         };
-        produce(&bench, &next(SMALL_BATCHES_MIN + 20, 10)).await;
+        produce(&bench, &next(SMALL_BATCHES_MIN + 10, 10)).await;
         produce(&bench, &next(2, LARGE)).await;
         assert_eq!(extents.get(), 0);
         stored(&bench, 0).await.unwrap();

@@ -17,7 +17,7 @@ use runtime::time::{Instant, timeout};
 
 use crate::extents::buffer::ExtentBuffer;
 use crate::extents::queue::ExtentQueues;
-use crate::format::entry::{self, ItemKind};
+use crate::format::entry;
 use crate::format::extent_ref::ExtentRef;
 use crate::format::run_ref::RunRef;
 use crate::partitions::partition::Partition;
@@ -296,10 +296,7 @@ impl Writer<'_> {
         let mut window = self.queues.raft.open_window(group, Durability::Disk)?;
         let stages = self.partition.extents.stages();
         let batch = &stages.queued[0];
-        let header =
-            entry::item_header(ItemKind::Batch, false, self.partition.id, batch.bytes().len());
-        let Ok(at) = window.append_all(&[&header, batch.bytes()]) else { return Ok(false) };
-        batch.stamp(window.bytes_mut(at.start + header.len()..at.end));
-        Ok(true)
+        let stamp = |copy: &mut [u8]| batch.stamp(copy);
+        Ok(entry::append_batch(&mut window, false, self.partition.id, batch.bytes(), stamp).is_ok())
     }
 }

@@ -2,6 +2,7 @@
 //!
 //! Lives on: every shard, under the maintenance lock. `checkpoint/flush_task.rs` decides when.
 
+use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
@@ -9,11 +10,12 @@ use bytes::Bytes;
 use context::ShardContext;
 use futures_util::future::{LocalBoxFuture, join_all};
 use local_store::log::{LogError, LogStore, WRITE_BATCHES_MAX};
-use metadata::PartitionId;
 use partition::cached_bytes;
 use raft_group::{RaftGroupId, RaftIndex};
 use record::layout;
 use runtime::fs::IoClass;
+use runtime::recorder::Timer;
+use runtime::sync::Semaphore;
 use runtime::{Mutant, task};
 
 use crate::extents::queue::ExtentQueues;
@@ -27,21 +29,16 @@ use crate::spill::spills::Spills;
 
 /// The size of one segment write. Writes of 1 MiB cost 7% of the throughput (benchmark scenario 4).
 const WRITE_BYTES_MAX: usize = 4 << 20;
-/// The most partitions of a drive that are written concurrently, and the limit on their bytes.
-const CONCURRENT_WRITES_MAX: usize = 32;
-const CONCURRENT_BYTES_MAX: usize = 256 << 10;
-/// The most logs of a drive that are synced concurrently.
-const CONCURRENT_SYNCS_MAX: usize = 32;
+/// The most logs of a drive that are flushed at a time. Each holds descriptors that the file cache
+/// cannot close.
+const OPEN_LOGS_MAX: usize = 32;
+/// The copies of the batches that are being written take at most this part of a shard's memory.
+const MEMORY_DIVISOR: usize = 64;
 
-/// How many leading partitions (at least one) have so little to flush that they are written
-/// concurrently. A small write mostly waits for another thread.
-fn concurrent_flush_count(dirty: &[Rc<Partition>]) -> usize {
-    let mut bytes = 0;
-    let small = dirty.iter().take(CONCURRENT_WRITES_MAX).take_while(|partition| {
-        bytes += partition.state.borrow().tail().unflushed_bytes();
-        bytes <= CONCURRENT_BYTES_MAX
-    });
-    small.count().max(1)
+/// The memory for the writes to one drive.
+struct WriteMemory {
+    free: Semaphore,
+    write_bytes_max: usize,
 }
 
 /// Flushes committed batches to segments.
@@ -68,7 +65,7 @@ impl Flusher {
         Box::pin(IoClass::Ingest.run(async move {
             let applied = self.backlog.all_applied();
             self.extent_queues.state.flush_begins();
-            let pinned = self.backlog.pinned.get();
+            let (timer, pinned) = (Timer::background("flush"), self.backlog.pinned.get());
             self.flush_dirty(lock).await?;
             let failures = self.spills.failures();
             self.backlog.flushed(&applied, pinned).await;
@@ -80,6 +77,7 @@ impl Flusher {
             if failures != self.spills.failures() {
                 self.flush_dirty(lock).await?;
             }
+            timer.stop(pinned as u64);
             Ok(applied)
         }))
     }
@@ -92,27 +90,38 @@ impl Flusher {
             let logs = self.backlog.dirty_logs();
             self.log_store.make_dirs(&logs).await?;
             let work = FlushInProgress::take(&self.backlog);
-            let drives = work.split_by_drive().map(|work| self.flush_drive(lock, work));
+            let drives = Vec::from_iter(work.split_by_drive());
+            let bytes =
+                self.shard.node.memory.per_shard_bytes() / MEMORY_DIVISOR / drives.len().max(1);
+            let drives = drives.into_iter().map(|work| self.flush_drive(lock, work, bytes));
             join_all(drives).await.into_iter().collect::<Result<(), _>>()?;
         }
         Ok(())
     }
 
-    /// Flushes the partitions of one drive.
+    /// Flushes the partitions of one drive, with up to `memory_bytes` in its queue. After a
+    /// failure it starts no further partition.
     async fn flush_drive(
         &self,
         lock: &MaintenanceLock,
-        mut work: FlushInProgress<'_>,
+        work: FlushInProgress<'_>,
+        memory_bytes: usize,
     ) -> Result<(), LogError> {
-        let ends = self.flush_all_extents(lock, work.left.make_contiguous()).await?;
-        while !work.left.is_empty() {
-            let left = work.left.make_contiguous();
-            let together = &left[..concurrent_flush_count(left)];
-            let moved = together.iter().map(|p| self.flush_partition(lock, p, ends.get(&p.id)));
-            let moved = join_all(moved).await;
-            work.done(moved)?;
-        }
-        Ok(())
+        let memory = WriteMemory {
+            free: Semaphore::new(memory_bytes),
+            write_bytes_max: WRITE_BYTES_MAX.min(memory_bytes / 2),
+        };
+        let left = RefCell::new(work.partitions.iter());
+        let next = || left.borrow_mut().next();
+        let flush_some = async |_| {
+            while let Some(partition) = next() {
+                let flushed = self.flush_partition(lock, partition, &memory).await;
+                flushed.inspect_err(|_| _ = left.take())?;
+            }
+            Ok(())
+        };
+        let results = join_all((0..OPEN_LOGS_MAX.min(work.partitions.len())).map(flush_some)).await;
+        results.into_iter().collect::<Result<(), _>>().map(|()| work.finish())
     }
 
     /// Takes the maintenance lock and flushes the pending batches.
@@ -121,24 +130,20 @@ impl Flusher {
         self.flush_to_segments(&lock).await.map(drop)
     }
 
-    /// `until` is the result of [`Flusher::flush_extents`], if this pass has called it for the
-    /// partition.
     async fn flush_partition(
         &self,
         lock: &MaintenanceLock,
         partition: &Rc<Partition>,
-        until: Option<&i64>,
+        memory: &WriteMemory,
     ) -> Result<(), LogError> {
         // Later batches wait for the next pass; otherwise a steady stream would never let this one
         // end.
-        let until = match until {
-            Some(until) => *until,
-            None => self.flush_extents(lock, partition).await?,
-        };
+        let until = self.flush_extents(lock, partition).await?;
         let log = partition.flush_log();
         while partition.state.borrow().flushed_end() < until {
-            // The write's buffer stays resident.
-            let bytes_max = WRITE_BYTES_MAX.min(self.shard.node.memory.per_shard_bytes() / 64);
+            let bytes_max =
+                partition.state.borrow().tail().unflushed_bytes().min(memory.write_bytes_max);
+            let _memory = memory.free.acquire(bytes_max).await;
             let mut batches =
                 partition.state.borrow().tail().unflushed(bytes_max, WRITE_BATCHES_MAX);
             if partition.extents.committed_end() > until {
@@ -165,23 +170,6 @@ impl Flusher {
             task::yield_if_needed().await;
         }
         Ok(())
-    }
-
-    /// [`Flusher::flush_extents`] for those of `partitions` that have any, concurrently.
-    async fn flush_all_extents(
-        &self,
-        lock: &MaintenanceLock,
-        partitions: &[Rc<Partition>],
-    ) -> Result<BTreeMap<PartitionId, i64>, LogError> {
-        let partitions: Vec<_> = partitions.iter().filter(|it| has_unflushed_extents(it)).collect();
-        let mut ends = BTreeMap::new();
-        for together in partitions.chunks(CONCURRENT_SYNCS_MAX) {
-            let flushed = join_all(together.iter().map(|it| self.flush_extents(lock, it))).await;
-            for (partition, end) in together.iter().zip(flushed) {
-                ends.insert(partition.id, end?);
-            }
-        }
-        Ok(ends)
     }
 
     /// Flushes a partition up to its last referenced batch, and syncs its log. Returns the offset

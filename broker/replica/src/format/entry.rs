@@ -22,6 +22,7 @@
 
 use bytes::Bytes;
 use metadata::{PartitionId, TopicId};
+use raft_group::{Window, WindowFull};
 use record::BatchHeader;
 
 /// Bytes of an item before its body.
@@ -197,6 +198,21 @@ impl Iterator for Items {
         }
         Some(parsed)
     }
+}
+
+/// Appends the item of a validated batch. `stamp` turns its copy into the stored batch.
+pub(crate) fn append_batch(
+    window: &mut Window,
+    memory: bool,
+    partition: PartitionId,
+    batch: &[u8],
+    stamp: impl FnOnce(&mut [u8]),
+) -> Result<(), WindowFull> {
+    let header = item_header(ItemKind::Batch, memory, partition, batch.len());
+    let at = window.append_all(&[&header, batch])?;
+    stamp(window.bytes_mut(at.start + header.len()..at.end));
+    window.ends_with_verified_batch(at.start + header.len());
+    Ok(())
 }
 
 #[cfg(test)]

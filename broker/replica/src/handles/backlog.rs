@@ -5,11 +5,11 @@
 //! whole 4 KiB frame. Produce waits while the pinned, unflushed bytes exceed the budget.
 
 use std::cell::{Cell, RefCell};
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::BTreeMap;
 use std::rc::Rc;
 
 use context::ShardContext;
-use local_store::log::{Log, LogError};
+use local_store::log::Log;
 use raft_group::{RaftGroupId, RaftIndex};
 use runtime::recorder::Timer;
 use runtime::sync::Notify;
@@ -226,47 +226,40 @@ impl Backlog {
     }
 }
 
-/// The partitions of a flush in progress. If it fails or is cancelled, dropping this marks the
-/// remaining ones dirty again.
+/// The partitions of a flush in progress. If it fails or is cancelled, dropping this marks them
+/// dirty again.
 pub(crate) struct FlushInProgress<'a> {
     backlog: &'a Backlog,
-    pub left: VecDeque<Rc<Partition>>,
+    pub partitions: Vec<Rc<Partition>>,
 }
 
 impl<'a> FlushInProgress<'a> {
     /// Takes all dirty partitions. Batches committed meanwhile make them dirty again.
     pub fn take(backlog: &'a Backlog) -> FlushInProgress<'a> {
-        let mut left = backlog.dirty.take();
-        left.retain(|partition| partition.queued.replace(false));
-        FlushInProgress { backlog, left: left.into() }
+        let mut partitions = backlog.dirty.take();
+        partitions.retain(|partition| partition.queued.replace(false));
+        FlushInProgress { backlog, partitions }
     }
 
     /// One flush for each drive that has some of the partitions.
     pub fn split_by_drive(mut self) -> impl Iterator<Item = FlushInProgress<'a>> {
         let (backlog, mut drives) = (self.backlog, BTreeMap::new());
-        for partition in self.left.drain(..) {
-            let empty = || FlushInProgress { backlog, left: VecDeque::new() };
+        for partition in self.partitions.drain(..) {
+            let empty = || FlushInProgress { backlog, partitions: Vec::new() };
             let drive = partition.drive.borrow().id;
-            drives.entry(drive).or_insert_with(empty).left.push_back(partition);
+            drives.entry(drive).or_insert_with(empty).partitions.push(partition);
         }
         drives.into_values()
     }
 
-    /// Takes the results for the first remaining partitions, and marks those that failed as dirty.
-    pub fn done(&mut self, results: Vec<Result<(), LogError>>) -> Result<(), LogError> {
-        let mut result = Ok(());
-        for (partition, flushed) in self.left.drain(..results.len()).zip(results) {
-            if flushed.is_err() {
-                self.backlog.mark_dirty(&partition);
-                result = flushed;
-            }
-        }
-        result
+    /// Records that all partitions were flushed.
+    pub fn finish(mut self) {
+        self.partitions.clear();
     }
 }
 
 impl Drop for FlushInProgress<'_> {
     fn drop(&mut self) {
-        self.left.iter().for_each(|partition| self.backlog.mark_dirty(partition));
+        self.partitions.iter().for_each(|partition| self.backlog.mark_dirty(partition));
     }
 }

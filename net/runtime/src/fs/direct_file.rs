@@ -6,6 +6,7 @@ use std::rc::Rc;
 
 use bytes::Bytes;
 
+use super::SmallCommit;
 use super::aligned_buf::{ALIGNMENT, AlignedBuf};
 use super::mirror::{Access, MirroredFile, mirror_of_file};
 use crate::world;
@@ -22,6 +23,13 @@ pub enum WriteBackend {
     /// ([`DirectFile::write_durable_alone`]). As fast on idle cores, and not slower on busy ones.
     #[default]
     CommitThread,
+}
+
+/// How a file is extended to its size.
+#[derive(Copy, Clone, PartialEq, Eq)]
+pub(crate) enum Fill {
+    Zeros,
+    Unwritten,
 }
 
 /// A file that bypasses the page cache; a write that has returned survives a power cut.
@@ -44,23 +52,38 @@ impl DirectFile {
         size: u64,
         backend: WriteBackend,
     ) -> io::Result<DirectFile> {
+        DirectFile::open_with(path.as_ref(), size, Fill::Zeros, backend).await
+    }
+
+    /// As [`DirectFile::open`], but only reserves the space if the file system can. The first
+    /// durable write to each block then also waits for the file system's journal.
+    pub async fn allocate(path: &Path, size: u64, backend: WriteBackend) -> io::Result<DirectFile> {
+        DirectFile::open_with(path, size, Fill::Unwritten, backend).await
+    }
+
+    async fn open_with(
+        path: &Path,
+        size: u64,
+        fill: Fill,
+        backend: WriteBackend,
+    ) -> io::Result<DirectFile> {
         if !size.is_multiple_of(ALIGNMENT as u64) {
             return Err(unaligned("size"));
         }
-        if let Some((mirror, name)) = mirror_of_file(path.as_ref()) {
-            let open = MirroredFile::open(&mirror, name, Access::Direct(backend, size));
+        if let Some((mirror, name)) = mirror_of_file(path) {
+            let open = MirroredFile::open(&mirror, name, Access::Direct(backend, size, fill));
             return Ok(DirectFile(Opened::Mirrored(Box::pin(open).await?)));
         }
-        let file = world::direct_file::DirectFile::open(path.as_ref(), size, backend).await?;
+        let file = world::direct_file::DirectFile::open(path, size, fill, backend).await?;
         Ok(DirectFile(Opened::Plain(file)))
     }
 
-    /// Announces that clients wait for small writes to this file. For the next seconds, all other
+    /// Announces that clients wait for small writes to this file. For a while, all other
     /// work on its drive makes room for them.
-    pub fn expect_small_commits(&self) {
+    pub fn expect_small_commits(&self, commit: SmallCommit) {
         match &self.0 {
-            Opened::Plain(file) => file.queue().expect_small_commits(),
-            Opened::Mirrored(file) => file.expect_small_commits(),
+            Opened::Plain(file) => file.queue().expect_small_commits(commit),
+            Opened::Mirrored(file) => file.expect_small_commits(commit),
         }
     }
 

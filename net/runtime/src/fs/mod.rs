@@ -21,6 +21,7 @@ mod slab;
 mod slab_remainders;
 
 pub use aligned_buf::{ALIGNMENT, AlignedBuf};
+pub(crate) use direct_file::Fill;
 pub use direct_file::{DirectFile, WriteBackend};
 pub use file::{FailedSync, File, OpenOptions};
 pub use file_range::{FileRange, TRUNCATION_BYTES};
@@ -36,7 +37,8 @@ pub use names::{
 pub(crate) use pieces::Pieces;
 pub(crate) use queue::{BULK_BYTES_MIN, DriveQueue, Transfer};
 pub use queue::{
-    ClassStats, DriveProgress, DriveStats, DriveWatch, IoClass, drive_progress, drive_stats,
+    ClassStats, DriveProgress, DriveStats, DriveWatch, IoClass, SmallCommit, drive_progress,
+    drive_stats,
 };
 pub use slab::SLAB_BYTES;
 #[cfg(not(simulation))]

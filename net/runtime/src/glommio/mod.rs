@@ -31,6 +31,8 @@ pub mod file;
 mod file_io;
 #[path = "../linux/file_system.rs"]
 pub mod file_system;
+#[path = "../linux/gather.rs"]
+pub mod gather;
 #[path = "../linux/io_threads.rs"]
 mod io_threads;
 #[path = "../linux/io_uring_probe.rs"]

@@ -14,7 +14,8 @@ use super::drives::queue_of;
 use super::file::{c_path, file_len};
 use super::ring::is_transient;
 use super::shard::Shard;
-use crate::fs::{ALIGNMENT, AlignedBuf, DriveQueue, Transfer, WriteBackend};
+use super::syscalls;
+use crate::fs::{ALIGNMENT, AlignedBuf, DriveQueue, Fill, Transfer, WriteBackend};
 use crate::time::Instant;
 
 /// The size of the buffer of zeros.
@@ -37,7 +38,12 @@ pub struct DirectFile {
 }
 
 impl DirectFile {
-    pub async fn open(path: &Path, size: u64, backend: WriteBackend) -> io::Result<DirectFile> {
+    pub async fn open(
+        path: &Path,
+        size: u64,
+        fill: Fill,
+        backend: WriteBackend,
+    ) -> io::Result<DirectFile> {
         let shard = Shard::current();
         let flags = libc::O_RDWR | libc::O_CREAT;
         let (fd, direct) =
@@ -51,7 +57,13 @@ impl DirectFile {
         let fd = Arc::new(fd);
         let (found, queue) = (file_len(&fd)?, queue_of(&fd));
         if found < size {
-            zero(&fd, &queue, found, size).await?;
+            let file = Arc::clone(&fd);
+            let allocate = move || syscalls::allocate(&file, size);
+            // Where allocating fails, writing either works or reports the cause.
+            if fill == Fill::Zeros || shard.files.on_thread(allocate).await.is_err() {
+                zero(&fd, &queue, found, size).await?;
+            }
+            shard.files.sync_data(&fd).await?;
             let parent = path.parent().filter(|p| !p.as_os_str().is_empty());
             super::names::sync_dir(parent.unwrap_or(Path::new("."))).await?;
         }
@@ -152,9 +164,11 @@ async fn zero(fd: &Arc<OwnedFd>, queue: &Arc<DriveQueue>, from: u64, size: u64) 
     let mut transfer = Transfer::write(Arc::clone(queue), size - pos);
     while let Some(len) = transfer.next_piece().await {
         let zeros = (0..len).step_by(ZERO_CHUNK).map(|at| ZEROS.slice(..ZERO_CHUNK.min(len - at)));
-        // Synced one by one, or the next commit would wait for all of them.
+
         shard.files.write(fd, pos, zeros.collect(), 0).await?;
-        shard.files.sync_data(fd).await?;
+        if queue.syncs_pieces() {
+            shard.files.sync_data(fd).await?;
+        }
         pos += len as u64;
     }
     Ok(())

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::os::fd::{AsRawFd, OwnedFd};
+use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
 
 use crate::fs::DriveQueue;
@@ -18,7 +19,23 @@ pub(super) fn queue_of(fd: &OwnedFd) -> Arc<DriveQueue> {
     // SAFETY: the path is a C string and `stat` is valid for writing.
     unsafe { libc::statx(fd.as_raw_fd(), c"".as_ptr(), flags, 0, &mut stat) };
     let mut queues = QUEUES.lock().unwrap_or_else(PoisonError::into_inner);
-    Arc::clone(queues.entry((stat.stx_dev_major, stat.stx_dev_minor)).or_default())
+    let device = (stat.stx_dev_major, stat.stx_dev_minor);
+    let new = || Arc::new(DriveQueue::new(commits_bypass_cache(&sysfs_dir(device))));
+    Arc::clone(queues.entry(device).or_insert_with(new))
+}
+
+fn sysfs_dir((major, minor): (u32, u32)) -> PathBuf {
+    format!("/sys/dev/block/{major}:{minor}").into()
+}
+
+/// Whether the device is known to have FUA, or no volatile cache. A RAID or a logical volume
+/// claims FUA even if it has to flush the drives below it.
+fn commits_bypass_cache(device: &Path) -> bool {
+    let disk = if device.join("partition").exists() { &device.join("..") } else { device };
+    let has = |name, value| std::fs::read_to_string(disk.join(name)).is_ok_and(|it| it == value);
+    let mut below = std::fs::read_dir(disk.join("slaves")).into_iter().flatten().flatten();
+    (has("queue/fua", "1\n") || has("queue/write_cache", "write through\n"))
+        && below.all(|it| commits_bypass_cache(&it.path()))
 }
 
 /// Every queue.
@@ -31,8 +48,33 @@ pub fn all() -> Vec<(String, Arc<DriveQueue>)> {
     let queues = QUEUES.lock().unwrap_or_else(PoisonError::into_inner).clone();
     let named = |((major, minor), queue)| {
         let numbers = format!("{major}:{minor}");
-        let path = std::fs::read_link(format!("/sys/dev/block/{numbers}")).unwrap_or_default();
+        let path = std::fs::read_link(sysfs_dir((major, minor))).unwrap_or_default();
         (path.file_name().map_or(numbers, |name| name.to_string_lossy().into_owned()), queue)
     };
     queues.into_iter().map(named).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use std::fs;
+
+    use super::*;
+
+    #[test]
+    fn commits_bypass_the_cache_only_if_every_drive_of_the_device_allows_it() {
+        let root = tempfile::tempdir().unwrap();
+        let bypasses = |name: &str| commits_bypass_cache(&root.path().join(name));
+        let add = |name: &str, fua, cache| {
+            let queue = root.path().join(name).join("queue");
+            fs::create_dir_all(&queue).unwrap();
+            fs::write(queue.join("fua"), format!("{fua}\n")).unwrap();
+            fs::write(queue.join("write_cache"), format!("write {cache}\n")).unwrap();
+            bypasses(name)
+        };
+        assert!(!bypasses("unknown"));
+        assert!(add("md0", 1, "back") && add("md0/slaves/a", 0, "through"));
+        fs::create_dir_all(root.path().join("md0/p1/partition")).unwrap();
+        assert!(bypasses("md0/p1"));
+        assert!(!add("md0/slaves/b", 0, "back") && !bypasses("md0/p1"));
+    }
 }

@@ -2,7 +2,7 @@
 //!
 //! Bulk writes bypass the page cache: filling new pages costs several times as much as the write
 //! itself, and data that is needed again soon is in the shard's own cache. Whole blocks are
-//! gathered in a slab, unless they are one aligned buffer already, and written directly. Partial
+//! copied to aligned memory if necessary (`gather.rs`), and written directly. Partial
 //! blocks at both ends go through the cache, so the file is never padded. Direct and buffered parts
 //! never share a block, and the kernel drops cached blocks that a direct write replaces.
 
@@ -19,28 +19,12 @@ use bytes::Bytes;
 use super::drives::queue_of;
 use super::mapped_prefix::MappedPrefix;
 use super::shard::Shard;
-use super::{blocking, page_cache, syscalls};
-use crate::fs::{
-    ALIGNMENT, AlignedBuf, BULK_BYTES_MIN, DriveQueue, FailedSync, OpenOptions, Pieces, SLAB_BYTES,
-    Transfer,
-};
+use super::{blocking, gather, page_cache, syscalls};
+use crate::fs::{ALIGNMENT, BULK_BYTES_MIN, DriveQueue, FailedSync, OpenOptions, Pieces, Transfer};
 
 /// From this size on a write is worth three calls instead of one. While small commits flow every
 /// bulk write is direct, because only a direct write keeps its place in the queue until it is done.
 const DIRECT_BYTES_MIN: usize = 2 * BULK_BYTES_MIN;
-
-/// The most that is gathered without a check of the time slice.
-const COPY_BYTES_MAX: usize = 128 << 10;
-
-/// Gather buffers kept for reuse; more exist only while more writes are in flight.
-const GATHERED_MAX: usize = 2;
-
-thread_local! {
-    /// Free gather buffers, reused last in, first out. Their memory is resident, whereas a new
-    /// buffer costs a fault per page: 5 ms per huge page on a virtual machine that must get it from
-    /// its host.
-    static GATHERED: RefCell<Vec<AlignedBuf>> = const { RefCell::new(Vec::new()) };
-}
 
 pub struct File {
     fd: Arc<OwnedFd>,
@@ -197,8 +181,8 @@ impl File {
             let piece = bufs.take(len);
             match &direct {
                 Some(direct) => {
-                    self.write_direct(direct, pos, Pieces(piece)).await?;
-                    if queue.is_limited() {
+                    self.write_direct(direct, pos, piece).await?;
+                    if queue.syncs_pieces() {
                         Shard::current().files.sync_data(direct).await.map_err(FailedSync::wrap)?;
                     }
                 }
@@ -225,41 +209,21 @@ impl File {
     async fn write_direct(
         &self,
         direct: &Arc<OwnedFd>,
-        mut pos: u64,
-        mut blocks: Pieces,
+        pos: u64,
+        blocks: Vec<Bytes>,
     ) -> io::Result<()> {
-        let shard = Shard::current();
-        if let [whole] = &blocks.0[..]
-            && (whole.as_ptr() as usize).is_multiple_of(ALIGNMENT)
+        let write = async |blocks: Vec<Bytes>| match Shard::current()
+            .files
+            .write(direct, pos, blocks.clone(), 0)
+            .await
         {
-            match shard.files.write(direct, pos, blocks.0.clone(), 0).await {
-                Err(e) if is_unsupported(&e) => {}
-                written => return written,
+            Err(e) if is_unsupported(&e) => {
+                self.direct.replace(Direct::Unsupported);
+                self.write_uncached(pos, blocks).await
             }
-        }
-        while !blocks.0.is_empty() {
-            let mut gathered = warm_buffer();
-            for buf in blocks.take(SLAB_BYTES) {
-                for step in buf.chunks(COPY_BYTES_MAX) {
-                    gathered.extend_from_slice(step);
-                    crate::task::yield_if_slice_used().await;
-                }
-            }
-            let len = gathered.len() as u64;
-            let (written, gathered) = shard.files.write_aligned(direct, pos, gathered).await;
-            match written {
-                Err(e) if is_unsupported(&e) => {
-                    self.direct.replace(Direct::Unsupported);
-                    self.write_uncached(pos, vec![gathered.freeze()]).await?;
-                }
-                written => {
-                    keep_warm(gathered);
-                    written?;
-                }
-            }
-            pos += len;
-        }
-        Ok(())
+            written => written,
+        };
+        gather::with_aligned(blocks, write).await
     }
 
     /// The descriptor for direct writes. The file may have been renamed or deleted since it was
@@ -320,20 +284,6 @@ impl SharedFile {
     pub fn is_cached(&self, pos: u64, len: usize) -> bool {
         page_cache::is_cached(&self.0, pos, len)
     }
-}
-
-/// An empty buffer of [`SLAB_BYTES`].
-fn warm_buffer() -> AlignedBuf {
-    GATHERED.with_borrow_mut(Vec::pop).unwrap_or_else(AlignedBuf::in_slab)
-}
-
-fn keep_warm(mut buf: AlignedBuf) {
-    buf.truncate(0);
-    GATHERED.with_borrow_mut(|kept| {
-        if kept.len() < GATHERED_MAX {
-            kept.push(buf);
-        }
-    });
 }
 
 /// Whether the file system does not support this kind of write; nothing was written.

@@ -67,24 +67,6 @@ impl FileIo {
         self.threads.run(Some(file.as_raw_fd()), write).await
     }
 
-    /// Writes all of `from` at `pos`, both aligned, and returns the buffer for reuse.
-    pub async fn write_aligned(
-        &self,
-        file: &Arc<OwnedFd>,
-        pos: u64,
-        mut from: AlignedBuf,
-    ) -> (io::Result<()>, AlignedBuf) {
-        if let Some(ring) = &self.ring {
-            match ring.write_aligned(file, pos, from).await {
-                (result, buf) if was_cancelled(&result) => from = buf,
-                done => return done,
-            }
-        }
-        let fd = Arc::clone(file);
-        let write = move || (syscalls::write_slice(&fd, pos, &from), from);
-        self.threads.run(Some(file.as_raw_fd()), write).await
-    }
-
     /// One read that appends up to `len` bytes to `into`; 0 at the end of the file.
     pub async fn read(
         &self,

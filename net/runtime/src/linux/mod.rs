@@ -31,6 +31,7 @@ mod descriptors;
 mod epoll;
 mod executor;
 mod file_io;
+pub mod gather;
 mod io_threads;
 mod io_uring_probe;
 mod launch;

@@ -245,36 +245,6 @@ impl Ring {
         (result, into)
     }
 
-    /// Writes all of `from` at `pos`, both aligned, and returns the buffer for reuse.
-    pub async fn write_aligned(
-        self: &Rc<Self>,
-        file: &Arc<OwnedFd>,
-        pos: u64,
-        mut from: AlignedBuf,
-    ) -> (io::Result<()>, AlignedBuf) {
-        let mut written = 0;
-        while written < from.len() {
-            let at = from[written..].as_ptr();
-            let entry =
-                opcode::Write::new(types::Fd(file.as_raw_fd()), at, clamp(from.len() - written))
-                    .offset(pos + written as u64)
-                    .build();
-            let kept = Kept::Aligned { _file: Arc::clone(file), buf: from };
-            // SAFETY: `at` points into `from`, which is on the heap, kept, and not modified
-            // meanwhile.
-            let (result, kept) = unsafe { self.start(entry, kept) }.await;
-            let Kept::Aligned { buf, .. } = kept else { unreachable!("kept as such") };
-            from = buf;
-            match check(result) {
-                Ok(0) => return (Err(io::ErrorKind::WriteZero.into()), from),
-                Ok(n) => written += n,
-                Err(e) if is_transient(&e) => {}
-                Err(e) => return (Err(e), from),
-            }
-        }
-        (Ok(()), from)
-    }
-
     /// `fdatasync`.
     pub async fn sync_data(self: &Rc<Self>, file: &Arc<OwnedFd>) -> io::Result<()> {
         let entry = opcode::Fsync::new(types::Fd(file.as_raw_fd()))

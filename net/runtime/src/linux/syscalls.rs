@@ -76,22 +76,6 @@ pub(super) fn write_all(
     Ok(())
 }
 
-/// Writes all of `bytes` from `pos`.
-pub(super) fn write_slice(fd: &OwnedFd, pos: u64, bytes: &[u8]) -> io::Result<()> {
-    let mut done = 0;
-    while done < bytes.len() {
-        let (rest, at) = (&bytes[done..], (pos + done as u64) as libc::off_t);
-        // SAFETY: `rest` is valid for reading its length.
-        match retry(|| unsafe {
-            libc::pwrite(fd.as_raw_fd(), rest.as_ptr().cast(), rest.len(), at)
-        })? {
-            0 => return Err(io::ErrorKind::WriteZero.into()),
-            n => done += n,
-        }
-    }
-    Ok(())
-}
-
 /// `fdatasync`.
 pub(super) fn sync_data(fd: &OwnedFd) -> io::Result<()> {
     // SAFETY: the descriptor is open.

@@ -72,6 +72,7 @@ async fn fill(heap_blocks: usize, slabs: usize) {
 
 /// Returns this shard's free slabs to the system, and up to `heap_bytes_max` of its free heap.
 pub async fn release(heap_bytes_max: usize) {
+    crate::world::gather::release();
     let slabs = with_free_slabs(std::mem::take);
     // The budget may depend on this, so it does not wait for a thread of low priority.
     compute_urgent(|| drop(slabs)).await;

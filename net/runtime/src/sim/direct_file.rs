@@ -10,7 +10,7 @@ use super::disk_faults::DiskOperation;
 use super::file::Handle;
 use super::kernel::Kernel;
 use crate::Mutant;
-use crate::fs::{ALIGNMENT, AlignedBuf, DriveQueue, OpenOptions, Transfer, WriteBackend};
+use crate::fs::{ALIGNMENT, AlignedBuf, DriveQueue, Fill, OpenOptions, Transfer, WriteBackend};
 use crate::time::Instant;
 
 pub struct DirectFile {
@@ -19,12 +19,17 @@ pub struct DirectFile {
 }
 
 impl DirectFile {
-    pub async fn open(path: &Path, size: u64, _: WriteBackend) -> io::Result<DirectFile> {
+    pub async fn open(
+        path: &Path,
+        size: u64,
+        fill: Fill,
+        _: WriteBackend,
+    ) -> io::Result<DirectFile> {
         let handle = Handle::open(path, &OpenOptions::READ_WRITE_CREATE).await?;
         handle.data().borrow_mut().is_direct = true;
         let found = handle.data().borrow().len() as u64;
         if found < size {
-            zero(&handle, found, size).await?;
+            zero(&handle, found, size, fill).await?;
             let parent = path.parent().filter(|p| !p.as_os_str().is_empty());
             super::names::sync_dir(parent.unwrap_or(Path::new("/"))).await?;
         }
@@ -82,7 +87,7 @@ impl DirectFile {
 }
 
 /// Extends a file with zeros; a crash meanwhile leaves any prefix of them.
-async fn zero(handle: &Handle, found: u64, size: u64) -> io::Result<()> {
+async fn zero(handle: &Handle, found: u64, size: u64, fill: Fill) -> io::Result<()> {
     if !handle.data().borrow().is_durable() {
         let snapshot = handle.data().borrow().snapshot();
         handle.sync(snapshot).await?;
@@ -91,7 +96,8 @@ async fn zero(handle: &Handle, found: u64, size: u64) -> io::Result<()> {
     let blocks = (size - found) / ALIGNMENT as u64;
     let part = found + Kernel::current().below(blocks + 1) * ALIGNMENT as u64;
     handle.data().borrow_mut().extend_durably(part.min(size) as usize);
-    let mut transfer = Transfer::write(Arc::clone(handle.queue()), size - found);
+    let written = if fill == Fill::Zeros { size - found } else { 0 };
+    let mut transfer = Transfer::write(Arc::clone(handle.queue()), written);
     while let Some(piece) = transfer.next_piece().await {
         handle.move_bytes(piece).await;
     }

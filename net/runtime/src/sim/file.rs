@@ -232,7 +232,7 @@ impl File {
             let stored = self.handle.store(pos, &bufs.take(len));
             self.handle.move_bytes(len).await;
             self.handle.operate(DiskOperation::Write, pos).await.and(stored)?;
-            if is_bulk && self.handle.queue().is_limited() {
+            if is_bulk && self.handle.queue().syncs_pieces() {
                 let snapshot = self.handle.data().borrow().snapshot();
                 self.handle.sync(snapshot).await.map_err(FailedSync::wrap)?;
             }

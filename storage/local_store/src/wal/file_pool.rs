@@ -4,6 +4,10 @@
 //! file exists, so the pool plans ahead: it holds a size for each file number, from the oldest
 //! needed file to one past the newest used one, and reports the first planned file that is not open
 //! yet.
+//!
+//! A small write is fast only in blocks that were written before, so a new file is filled with
+//! zeros. While writes are large it is left *unwritten* instead, and its first use fills it. If
+//! they turn small before that, the stream leaves such files for a zeroed one.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -13,18 +17,26 @@ use runtime::fs::DirectFile;
 
 use super::options::WalOptions;
 
-/// A file on disk, zeroed or recycled, under a number.
+/// Writes are large from the first of these average sizes on, and small below the second.
+const LARGE_WRITE_BYTES: u64 = 64 << 10;
+const SMALL_WRITE_BYTES: u64 = 16 << 10;
+/// The latest write has a weight of 1/N in that average.
+const WRITE_WEIGHT: u64 = 16;
+
+/// A file on disk, new or recycled, under a number.
 #[derive(Clone)]
 pub(crate) struct WalFile {
     pub path: PathBuf,
     pub bytes: u64,
-    /// `None` for a released file that has been truncated and will not be reused.
+    /// `None` for a released file that will not be reused.
     pub handle: Option<Rc<DirectFile>>,
+    /// Its space was only reserved, and frames have not filled it yet.
+    pub is_unwritten: bool,
 }
 
 impl WalFile {
-    pub fn open(path: PathBuf, handle: DirectFile) -> WalFile {
-        WalFile { path, bytes: handle.len(), handle: Some(Rc::new(handle)) }
+    pub fn open(path: PathBuf, handle: DirectFile, is_unwritten: bool) -> WalFile {
+        WalFile { path, bytes: handle.len(), handle: Some(Rc::new(handle)), is_unwritten }
     }
 }
 
@@ -32,7 +44,7 @@ impl WalFile {
 pub(crate) struct Preparation {
     pub number: u64,
     pub bytes: u64,
-    /// A released file to rename; `None`: write a new one full of zeroes.
+    /// A released file to rename; `None`: create one.
     pub recycled: Option<WalFile>,
 }
 
@@ -44,6 +56,7 @@ pub(crate) struct FilePool {
     open: BTreeMap<u64, WalFile>,
     released: Vec<WalFile>,
     to_delete: Vec<WalFile>,
+    average_write_bytes: u64,
     /// Number and offset where the next frame goes.
     pub number: u64,
     pub offset: u64,
@@ -70,6 +83,7 @@ impl FilePool {
             open: BTreeMap::new(),
             released: Vec::new(),
             to_delete: Vec::new(),
+            average_write_bytes: 0,
             number,
             offset,
         }
@@ -92,12 +106,40 @@ impl FilePool {
     pub fn place(&mut self, bytes: u64, unused: u64) -> (u64, u64) {
         let pages = |bytes: u64| bytes.next_multiple_of(super::FRAME_ALIGNMENT as u64);
         let mut start = self.offset - unused;
-        if pages(start + bytes) > self.planned[&self.number] {
+        let is_full = pages(start + bytes) > self.planned[&self.number];
+        if is_full && let Some(file) = self.open.get_mut(&self.number) {
+            file.is_unwritten = false;
+        }
+        if is_full
+            || (self.is_slow(self.number)
+                && self.get(self.number + 1).is_some_and(|it| !it.is_unwritten))
+        {
             self.move_to_next_file(pages(bytes));
             start = 0;
         }
         self.offset = pages(start + bytes);
         (self.number, start)
+    }
+
+    /// Whether a new file is to be left unwritten.
+    pub fn has_large_writes(&self) -> bool {
+        self.average_write_bytes >= LARGE_WRITE_BYTES
+    }
+
+    fn is_slow(&self, number: u64) -> bool {
+        self.average_write_bytes < SMALL_WRITE_BYTES
+            && self.get(number).is_some_and(|file| file.is_unwritten)
+    }
+
+    /// Records the size of a write. Returns whether the next file is now to be replaced.
+    pub fn count_write(&mut self, bytes: u64) -> bool {
+        self.average_write_bytes =
+            (self.average_write_bytes * (WRITE_WEIGHT - 1) + bytes) / WRITE_WEIGHT;
+        let is_replaced = self.is_slow(self.number + 1);
+        if is_replaced {
+            self.to_delete.extend(self.open.remove(&(self.number + 1)));
+        }
+        is_replaced
     }
 
     fn move_to_next_file(&mut self, bytes: u64) {
@@ -156,7 +198,10 @@ impl FilePool {
     pub fn release_before(&mut self, number: u64) {
         let number = number.min(self.number);
         let keep = self.open.split_off(&number);
-        self.released.extend(std::mem::replace(&mut self.open, keep).into_values());
+        for mut file in std::mem::replace(&mut self.open, keep).into_values() {
+            file.handle.take_if(|_| file.is_unwritten);
+            self.released.push(file);
+        }
         self.planned = self.planned.split_off(&number);
     }
 
@@ -173,7 +218,7 @@ impl FilePool {
 
     /// Puts a partly truncated surplus file back on the released list.
     pub fn keep_rest(&mut self, path: PathBuf, bytes: u64) {
-        self.released.push(WalFile { path, bytes, handle: None });
+        self.released.push(WalFile { path, bytes, handle: None, is_unwritten: false });
     }
 
     /// Queues all surplus files for immediate deletion.

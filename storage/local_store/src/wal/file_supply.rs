@@ -1,8 +1,8 @@
 //! Creates and deletes the files that the pool asks for, in a background task or in a writer that
 //! has run out of files.
 //!
-//! A released file is recycled by renaming it. A new file is filled with zeroes, and an unneeded one
-//! is truncated in steps. Both wait in the drive's queue, so commits continue meanwhile.
+//! A released file is recycled by renaming it. Zeroing a new file and truncating an unneeded one
+//! both wait in the drive's queue, so commits continue meanwhile.
 
 use std::cell::{Cell, RefCell};
 use std::io;
@@ -178,14 +178,21 @@ impl Wal {
         true
     }
 
-    /// A new file of zeroes, under a temporary name.
+    /// A new file that reads as zeros, under a temporary name.
     async fn create_file(&self, bytes: u64) -> Result<WalFile, WalError> {
         let path = self.dir.join(UNFINISHED_FILE);
-        let timer = Timer::background("zeroing a WAL file");
         self.prepare_new_file(&path, bytes).await?;
-        timer.stop(bytes);
-        match DirectFile::open(&path, bytes, self.options.backend).await {
-            Ok(file) => Ok(WalFile::open(path, file)),
+        let is_unwritten = self.state.borrow().pool.has_large_writes();
+        let created = if is_unwritten {
+            DirectFile::allocate(&path, bytes, self.options.backend).await
+        } else {
+            let timer = Timer::background("zeroing a WAL file");
+            DirectFile::open(&path, bytes, self.options.backend)
+                .await
+                .inspect(|_| _ = timer.stop(bytes))
+        };
+        match created {
+            Ok(file) => Ok(WalFile::open(path, file, is_unwritten)),
             Err(error) => {
                 // A partial file on a full disk would take the last free bytes from the rest of the
                 // node.

@@ -50,8 +50,8 @@ fn room_for(bytes: usize) -> AlignedBuf {
 pub struct FrameBuilder {
     /// Header and payload.
     buffer: AlignedBuf,
-    /// The payload's checksum, if the caller supplied it.
-    checksum: Option<u32>,
+    /// The length of the payload's prefix whose checksum is known, and that checksum.
+    known: (usize, u32),
 }
 
 impl FrameBuilder {
@@ -63,7 +63,7 @@ impl FrameBuilder {
             _ => AlignedBuf::with_capacity(bytes),
         };
         buffer.resize(HEADER_BYTES);
-        FrameBuilder { buffer, checksum: None }
+        FrameBuilder { buffer, known: (0, 0) }
     }
 
     /// Copies a whole payload. If the caller passes its CRC-32C as `checksum`, sealing skips the
@@ -71,7 +71,7 @@ impl FrameBuilder {
     pub fn copy_of(payload: &[u8], checksum: Option<u32>) -> FrameBuilder {
         let mut frame = FrameBuilder::new(payload.len());
         frame.append(payload);
-        frame.checksum = checksum;
+        frame.known = checksum.map_or((0, 0), |checksum| (payload.len(), checksum));
         frame
     }
 
@@ -95,7 +95,6 @@ impl FrameBuilder {
     /// Panics above [`PAYLOAD_BYTES_MAX`]; check [`FrameBuilder::fits`] first.
     pub fn append(&mut self, bytes: &[u8]) -> Range<usize> {
         assert!(self.fits(bytes.len()), "{} + {} bytes in a frame", self.len(), bytes.len());
-        self.checksum = None;
         let start = self.len();
         self.make_room(bytes.len());
         self.buffer.extend_from_slice(bytes);
@@ -116,7 +115,9 @@ impl FrameBuilder {
 
     /// A part of the payload, to stamp offsets in place.
     pub fn bytes_mut(&mut self, range: Range<usize>) -> &mut [u8] {
-        self.checksum = None;
+        if range.start < self.known.0 {
+            self.known = (0, 0);
+        }
         &mut self.buffer[HEADER_BYTES + range.start..HEADER_BYTES + range.end]
     }
 
@@ -130,9 +131,24 @@ impl FrameBuilder {
         self.len() <= COPIED_PAYLOAD_BYTES_MAX
     }
 
-    /// CRC-32C of the payload: one pass, if it is not known.
+    /// CRC-32C of the payload: one pass over the part for which it is not known.
     pub fn checksum(&self) -> u32 {
-        self.checksum.unwrap_or_else(|| crc32c::crc32c(self.payload()))
+        self.checksum_before(self.len())
+    }
+
+    fn checksum_before(&self, end: usize) -> u32 {
+        let (known_bytes, checksum) = self.known;
+        crc32c::crc32c_append(checksum, &self.payload()[known_bytes..end])
+    }
+
+    /// Declares that the payload ends with a batch from `start` on, whose checksum was verified.
+    /// Sealing then need not read it.
+    pub fn ends_with_verified_batch(&mut self, start: usize) {
+        let batch = &self.payload()[start..];
+        if batch.len() >= record::COMBINED_BYTES_MIN {
+            self.known =
+                (self.len(), record::crc32c_append_batch(self.checksum_before(start), batch));
+        }
     }
 
     /// Writes the header. Returns the frame and its payload. Unless it is small, the frame is
@@ -187,16 +203,31 @@ mod tests {
     }
 
     #[test]
-    fn a_supplied_checksum_is_used_until_the_payload_changes() {
+    fn a_supplied_checksum_is_used_until_its_bytes_change() {
         let computed = crc32c::crc32c(b"payload");
         assert_eq!(FrameBuilder::copy_of(b"payload", None).checksum(), computed);
         let known = || FrameBuilder::copy_of(b"payload", Some(7));
         assert_eq!(known().checksum(), 7);
         let (mut longer, mut other) = (known(), known());
         longer.append(b"s");
-        assert_eq!(longer.checksum(), crc32c::crc32c(b"payloads"));
+        assert_eq!(longer.checksum(), crc32c::crc32c_append(7, b"s"));
         other.bytes_mut(0..1)[0] = b'q';
         assert_eq!(other.checksum(), crc32c::crc32c(b"qayload"));
+    }
+
+    #[test]
+    fn the_checksum_follows_from_those_of_verified_batches() {
+        let mut frame = FrameBuilder::new(0);
+        for bytes in [10, 16_000, 20_000, 10] {
+            let mut batch = record::BatchBuilder::new();
+            batch.push(1_000, None, Some(&vec![7; bytes]), &[]).unwrap();
+            frame.append(b"item");
+            let at = frame.append(batch.finish().unwrap());
+            record::stamp(frame.bytes_mut(at.clone()), 5, 3);
+            frame.ends_with_verified_batch(at.start);
+            assert_eq!(frame.checksum(), crc32c::crc32c(frame.payload()));
+        }
+        assert!(frame.len() - frame.known.0 < 100, "only the last batch is left to read");
     }
 
     /// Whether `part` lies in `whole`.

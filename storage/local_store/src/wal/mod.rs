@@ -1,7 +1,7 @@
 //! The write-ahead log of one shard.
 //!
 //! One *stream* per directory, written by one task of one shard. A stream is a sequence of
-//! *frames* in numbered files of fixed size that are filled with zeroes once, written in place,
+//! *frames* in numbered files of fixed size that are prepared once, written in place,
 //! and recycled under a later number.
 //!
 //! Invariants:

@@ -15,8 +15,8 @@ pub struct WalOptions {
     /// writes little starts at once and stays small.
     pub first_file_bytes: u64,
     /// Released files kept for recycling in addition to the prepared one; more are deleted. Should
-    /// cover what one checkpoint frees under load, or new files must be zeroed after each
-    /// checkpoint, which adds half to the bytes written.
+    /// cover what one checkpoint frees under load, or new files are needed after each
+    /// checkpoint.
     pub spare_files_max: usize,
 }
 

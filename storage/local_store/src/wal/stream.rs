@@ -13,7 +13,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use runtime::Mutant;
-use runtime::fs::{self, DirectFile};
+use runtime::fs::{self, DirectFile, SmallCommit};
 use runtime::recorder::Timer;
 use runtime::task;
 
@@ -43,7 +43,6 @@ pub struct Wal {
     begin: WalPosition,
     pub(super) state: RefCell<State>,
     writing: Cell<bool>,
-    expects_small_commits: Cell<bool>,
     may_block: Cell<bool>,
     longest_write: Cell<Duration>,
     pub(super) supply: FileSupply,
@@ -89,7 +88,6 @@ impl Wal {
             begin: reader.next,
             state: RefCell::new(state),
             writing: Cell::new(false),
-            expects_small_commits: Cell::new(false),
             may_block: Cell::new(true),
             longest_write: Cell::default(),
             supply: FileSupply::default(),
@@ -124,7 +122,11 @@ impl Wal {
             }
             let handle = DirectFile::open(&path, bytes, options.backend).await;
             let handle = Some(Rc::new(handle.map_err(WalError::io("open", &path))?));
-            pool.adopt(number, WalFile { path, bytes, handle }, reader.from.file);
+            pool.adopt(
+                number,
+                WalFile { path, bytes, handle, is_unwritten: false },
+                reader.from.file,
+            );
         }
         Ok(pool)
     }
@@ -188,10 +190,13 @@ impl Wal {
         Ok(())
     }
 
-    /// Announces that clients wait for small frames. From the next write on, the other work on the
-    /// stream's drives makes room for them ([`DirectFile::expect_small_commits`]).
-    pub fn expect_small_commits(&self) {
-        self.expects_small_commits.set(true);
+    /// Announces that clients wait for small frames. The other work on the stream's drives then
+    /// makes room for them ([`DirectFile::expect_small_commits`]).
+    pub fn expect_small_commits(&self, commit: SmallCommit) {
+        let state = self.state.borrow();
+        if let Some(handle) = state.pool.get(state.durable.file).and_then(|it| it.handle.as_ref()) {
+            handle.expect_small_commits(commit);
+        }
     }
 
     /// Writes everything that was queued when it was called; returns up to where the stream is
@@ -253,9 +258,7 @@ impl Wal {
             return Ok(());
         };
         let handle = file.handle.expect("files that are written are open");
-        if self.expects_small_commits.take() {
-            handle.expect_small_commits();
-        }
+
         let (begin, end, bytes) = (chunk.begin, chunk.end(), chunk.bytes());
         let (offset, buffers) = (begin.offset, chunk.into_buffers());
         let timer = Timer::drive("WAL write");
@@ -291,6 +294,9 @@ impl Wal {
         state.stats.writes += 1;
         state.stats.frames += end.sequence - begin.sequence;
         state.stats.written_bytes += bytes;
+        if state.pool.count_write(bytes) {
+            self.supply.wake();
+        }
         Ok(())
     }
 

@@ -7,5 +7,6 @@ mod fetches;
 mod hosts;
 mod large_host;
 mod node;
+mod ordinary_batches;
 mod several_drives;
 mod syncs;

@@ -23,7 +23,6 @@ fn three_hosts(shards: usize, drives: usize) -> Vec<Host> {
 /// Creates the topic, and waits for its first checkpoint.
 async fn create(hosts: &Hosts, partitions: usize, configs: &[(&str, &str)]) {
     hosts.create(partitions, 3, configs).await;
-    // After a small batch, the drives would hold bulk writes back for seconds.
     hosts.produce(&[of_size(10_000)]).await;
     sleep(IDLE).await;
 }

@@ -10,7 +10,7 @@ use bytes::Bytes;
 
 use super::copies::{Member, Mirror, no_copy_left};
 use crate::Mutant;
-use crate::fs::{AlignedBuf, DriveQueue, OpenOptions, WriteBackend};
+use crate::fs::{AlignedBuf, DriveQueue, Fill, OpenOptions, SmallCommit, WriteBackend};
 use crate::world::direct_file::DirectFile;
 use crate::world::file::File;
 
@@ -19,7 +19,7 @@ use crate::world::file::File;
 pub(in crate::fs) enum Access {
     Buffered(OpenOptions),
     /// With the size that the file must have.
-    Direct(WriteBackend, u64),
+    Direct(WriteBackend, u64, Fill),
 }
 
 #[derive(Clone)]
@@ -34,8 +34,8 @@ impl Access {
             Access::Buffered(options) => {
                 Descriptor::Buffered(Rc::new(File::open(path, &options).await?))
             }
-            Access::Direct(backend, size) => {
-                Descriptor::Direct(Rc::new(DirectFile::open(path, size, backend).await?))
+            Access::Direct(backend, size, fill) => {
+                Descriptor::Direct(Rc::new(DirectFile::open(path, size, fill, backend).await?))
             }
         })
     }
@@ -46,7 +46,7 @@ impl Access {
             Access::Buffered(OpenOptions { read, write, .. }) => {
                 Access::Buffered(OpenOptions { read, write, ..OpenOptions::default() })
             }
-            Access::Direct(backend, _) => Access::Direct(backend, 0),
+            Access::Direct(backend, _, fill) => Access::Direct(backend, 0, fill),
         }
     }
 }
@@ -214,10 +214,10 @@ impl MirroredFile {
         }
     }
 
-    pub fn expect_small_commits(&self) {
+    pub fn expect_small_commits(&self, commit: SmallCommit) {
         for (_, descriptor) in self.descriptors.borrow().iter() {
             if let Descriptor::Direct(file) = descriptor {
-                file.queue().expect_small_commits();
+                file.queue().expect_small_commits(commit);
             }
         }
     }

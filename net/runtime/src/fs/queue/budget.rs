@@ -15,8 +15,13 @@ use crate::time::Instant;
 const OPEN_BYTES: u64 = 32 << 20;
 const BYTES_MIN: u64 = 64 << 10;
 const INITIAL_BYTES: u64 = 256 << 10;
-/// The budget stays limited for this long after a small commit.
-const LIMITED_FOR: Duration = Duration::from_secs(2);
+/// What each commit of an ordinary topic adds to the time for which the budget is limited. So 50 a
+/// second keep it limited, and a heartbeat costs next to nothing.
+const STANDARD_STEP: Duration = Duration::from_millis(20);
+/// The most time that such commits save up for a gap between them.
+const STANDARD_HOLD_MAX: Duration = Duration::from_millis(500);
+/// A latency topic counts as in use for this long after a commit.
+const LATENCY_HOLD: Duration = Duration::from_secs(60);
 /// Below this floor, as on tmpfs, the latency says nothing about a drive.
 const FLOOR_MIN: Duration = Duration::from_micros(25);
 /// More hits in a row show that the budget is far too small. One fast commit shows nothing: it may
@@ -24,6 +29,15 @@ const FLOOR_MIN: Duration = Duration::from_micros(25);
 const HITS_SETTLED_MAX: u32 = 64;
 /// See [`Budget::goal`].
 const ALLOWANCE_MAX: Duration = Duration::from_millis(1);
+
+/// The kind of topic that a client's small commit belongs to.
+#[derive(Copy, Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum SmallCommit {
+    /// It is protected from bulk work in proportion to its rate of commits.
+    Standard,
+    /// It stays protected between sparse commits.
+    Latency,
+}
 
 /// What else a drive did during a commit.
 #[derive(Copy, Clone, Debug, PartialEq, Eq)]
@@ -40,6 +54,7 @@ pub(super) struct Budget {
     /// `None` while the budget is open.
     limited_until: Option<Instant>,
     floor: Option<Duration>,
+    last_latency: Duration,
     /// The size of the latest large commit; it decays with each small one.
     large_commit_bytes: u64,
     /// The commits in a row that have met the goal beside other work.
@@ -52,6 +67,7 @@ impl Default for Budget {
             limited_bytes: INITIAL_BYTES,
             limited_until: None,
             floor: None,
+            last_latency: Duration::ZERO,
             large_commit_bytes: 0,
             hits: 0,
         }
@@ -76,9 +92,17 @@ impl Budget {
         self.floor
     }
 
-    /// Limits the budget, because clients are waiting for small commits.
-    pub fn limit(&mut self, now: Instant) {
-        self.limited_until = Some(now + LIMITED_FOR);
+    /// Limits the budget, because a client has waited for a small commit.
+    pub fn limit(&mut self, now: Instant, commit: SmallCommit) {
+        let until = self.limited_until.map_or(now, |until| until.max(now));
+        let extended = match commit {
+            // A client that waits for each response cannot commit again any sooner.
+            SmallCommit::Standard => {
+                (until + STANDARD_STEP + self.last_latency).min(now + STANDARD_HOLD_MAX)
+            }
+            SmallCommit::Latency => now + LATENCY_HOLD,
+        };
+        self.limited_until = Some(until.max(extended));
     }
 
     /// Opens the budget if small commits have ceased.
@@ -93,6 +117,7 @@ impl Budget {
     /// Learns from the latency of a small commit. About one commit in nine misses the goal once the
     /// budget has settled, because a miss weighs eight times as much.
     pub fn observe(&mut self, latency: Duration, contention: Contention) {
+        self.last_latency = latency;
         let floor = self.floor.insert(self.floor.unwrap_or(latency));
         if latency < *floor {
             *floor -= (*floor - latency) / 4;
@@ -138,7 +163,7 @@ mod tests {
     /// Commits beside a full budget, on a drive that needs `floor` plus the time for those bytes.
     /// Returns the last latency.
     fn saturate(budget: &mut Budget, floor: Duration, bytes_per_second: f64) -> Duration {
-        budget.limit(START);
+        budget.limit(START, SmallCommit::Latency);
         let mut latency = floor;
         for _ in 0..2_000 {
             latency = floor + Duration::from_secs_f64(budget.bytes() as f64 / bytes_per_second);
@@ -169,11 +194,38 @@ mod tests {
     #[test]
     fn large_commits_raise_the_budget_while_they_last() {
         let mut budget = Budget::default();
-        budget.limit(START);
+        budget.limit(START, SmallCommit::Latency);
         budget.observe_large_commit(1 << 20);
         assert_eq!(budget.bytes(), 2 << 20);
         (0..3).for_each(|_| budget.observe(Duration::from_millis(5), Contention::Saturated));
         assert_eq!(budget.bytes(), INITIAL_BYTES);
+    }
+
+    #[test]
+    fn ordinary_commits_limit_the_budget_in_proportion_to_their_rate() {
+        for (gap_ms, limited_ms) in [(1_000, 20), (100, 200), (20, 1_000), (4, 1_000)] {
+            let mut budget = Budget::default();
+            let is_limited = |ms: &u64| {
+                let now = START + Duration::from_millis(*ms);
+                if ms.is_multiple_of(gap_ms) {
+                    budget.limit(now, SmallCommit::Standard);
+                }
+                budget.advance(now);
+                budget.is_limited()
+            };
+            assert_eq!((0..1_000).filter(is_limited).count(), limited_ms);
+            budget.advance(START + Duration::from_secs(1) + STANDARD_HOLD_MAX);
+            assert!(!budget.is_limited());
+        }
+    }
+
+    #[test]
+    fn an_ordinary_commit_does_not_shorten_the_protection_of_a_latency_topic() {
+        let mut budget = Budget::default();
+        budget.limit(START, SmallCommit::Latency);
+        budget.limit(START, SmallCommit::Standard);
+        budget.advance(START + LATENCY_HOLD / 2);
+        assert!(budget.is_limited());
     }
 
     #[test]
@@ -188,11 +240,11 @@ mod tests {
     fn the_budget_opens_when_small_commits_cease_and_does_not_grow_unused() {
         let (mut budget, floor) = (Budget::default(), Duration::from_micros(100));
         assert_eq!(budget.bytes(), OPEN_BYTES);
-        budget.limit(START);
+        budget.limit(START, SmallCommit::Latency);
         (0..1_000).for_each(|_| budget.observe(floor, Contention::Light));
-        budget.advance(START + LIMITED_FOR / 2);
+        budget.advance(START + LATENCY_HOLD / 2);
         assert_eq!(budget.bytes(), INITIAL_BYTES);
-        budget.advance(START + LIMITED_FOR);
+        budget.advance(START + LATENCY_HOLD);
         assert_eq!(budget.bytes(), OPEN_BYTES);
     }
 }

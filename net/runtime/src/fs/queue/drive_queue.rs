@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
-use super::budget::{Budget, Contention};
+use super::budget::{Budget, Contention, SmallCommit};
 use super::class::IoClass;
 use super::scheduler::{ClassStats, Scheduler, Ticket};
 use crate::fs::TRUNCATION_BYTES;
@@ -28,6 +28,8 @@ pub(crate) struct DriveQueue(Mutex<State>);
 
 #[derive(Default)]
 struct State {
+    /// A commit does not flush the drive's write cache.
+    commits_bypass_cache: bool,
     budget: Budget,
     scheduler: Scheduler,
     commits: ClassStats,
@@ -102,6 +104,11 @@ pub fn drive_stats() -> Vec<DriveStats> {
 }
 
 impl DriveQueue {
+    #[cfg(not(simulation))]
+    pub fn new(commits_bypass_cache: bool) -> DriveQueue {
+        DriveQueue(Mutex::new(State { commits_bypass_cache, ..State::default() }))
+    }
+
     fn state(&self) -> MutexGuard<'_, State> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -113,16 +120,22 @@ impl DriveQueue {
         state
     }
 
-    /// Limits the budget for the next seconds.
-    pub fn expect_small_commits(&self) {
+    /// Limits the budget for the commits that may follow this one.
+    pub fn expect_small_commits(&self, commit: SmallCommit) {
         let now = Instant::now();
-        self.state().budget.limit(now);
+        self.state().budget.limit(now, commit);
     }
 
-    /// Whether small commits flow. Bulk work must then sync each piece: a commit flushes the drive's
-    /// write cache, so it also waits for pieces that have ended but are still in that cache.
+    /// Whether small commits flow.
     pub fn is_limited(&self) -> bool {
         self.current().budget.is_limited()
+    }
+
+    /// Whether bulk work must sync each piece. A commit that flushes the drive's write cache also
+    /// waits for pieces that have ended but are still in that cache.
+    pub fn syncs_pieces(&self) -> bool {
+        let state = self.current();
+        state.budget.is_limited() && !state.commits_bypass_cache
     }
 
     /// How many bytes one truncation may free: a multiple of [`TRUNCATION_BYTES`].

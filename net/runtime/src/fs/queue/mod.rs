@@ -19,6 +19,7 @@ mod drive_queue;
 mod scheduler;
 mod transfer;
 
+pub use budget::SmallCommit;
 pub use class::IoClass;
 pub(crate) use drive_queue::DriveQueue;
 pub use drive_queue::{DriveProgress, DriveStats, DriveWatch, drive_progress, drive_stats};
