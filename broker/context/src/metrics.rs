@@ -198,7 +198,7 @@ shard_metrics! {
         partition_reads,
         /// Partition reads served from segments.
         segment_reads,
-        /// Reads from segments whose batches were sent from the file, without a copy.
+        /// Reads from segments that the read cache served without waiting for a file.
         segment_reads_in_place,
         /// Entries committed.
         entries_committed,
@@ -289,6 +289,8 @@ shard_metrics! {
         partitions,
         /// Memory of the tail caches: their batches and the overhead of each.
         tail_cache_bytes,
+        /// Memory of the read cache, which holds verified batches from segments.
+        read_cache_bytes,
         /// Bytes not yet in segments.
         undestaged_bytes,
         /// Corrupt segments awaiting repair.

@@ -1,4 +1,4 @@
-//! Large batches on three real nodes: written once, recovered, and sent from their files.
+//! Large batches on three real nodes: written once, recovered, and read from their files.
 
 use crate::last_copies::{files, put_back};
 use crate::node::cluster::{Cluster, NODES, wait_ready};
@@ -59,15 +59,14 @@ fn a_replica_fetches_the_extents_that_it_lost_and_then_sends_them_from_its_file(
     let served = fetch_all(&cluster, 0);
     assert!(!written.is_empty() && served.starts_with(&written));
 
-    // After a clean stop the node has no batch in memory. The first pass fills the page cache.
+    // After a clean stop the node has no batch in memory. The first pass fills the read cache.
     cluster.stop(0);
     cluster.restart(0);
     for _ in 0..2 {
         assert!(fetch_all(&cluster, 0) == served);
     }
     assert!(stored_bytes(&dir) == served);
-    let in_place = cluster.metric(0, "segment_reads_in_place_total");
-    assert_eq!(in_place > 0, cfg!(not(feature = "glommio")), "{in_place} reads");
+    assert!(cluster.metric(0, "segment_reads_in_place_total") > 0);
 }
 
 #[test]

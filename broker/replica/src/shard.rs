@@ -186,6 +186,7 @@ impl ReplicaShard {
         wal.observe_writes(move |took| metrics.wal_sync.record(took));
         let raft = RaftShard::new(options, wal.clone());
         let log_store = log_store(&node);
+        log_store.read_cache.set_capacity(node.memory.read_cache_bytes_min());
         supply_proofs(&log_store, &shard, &images);
         let maintenance = Maintenance::new();
         let traffic = Rc::new(TrafficCounters::default());
@@ -215,7 +216,7 @@ impl ReplicaShard {
         let aborts = Rc::new(part!(AbortLookup: partitions, segment_errors, read_fallback));
         let reader = Rc::new(part! { PartitionReader:
             shard, images, partitions, raft, aborts, segment_errors, read_fallback,
-            cold_reader
+            cold_reader, log_store
         });
         let lookups = Rc::new(part! { OffsetLookup:
             images, partitions, membership, raft, segment_errors, cold_reader

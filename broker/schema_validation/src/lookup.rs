@@ -182,7 +182,6 @@ impl SchemaLookup {
             bytes_min: 0,
             read_committed: false,
             from_any_replica: false,
-            in_files: false,
             deadline: Instant::now(),
         };
         let (_, read) = self.reader.read_parts(&[part], &limits).await.pop()?;

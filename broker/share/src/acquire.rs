@@ -202,14 +202,8 @@ pub(crate) async fn read(
         preferred: None,
     };
     let deadline = Instant::now();
-    let limits = ReadLimits {
-        bytes_max,
-        bytes_min: 0,
-        read_committed,
-        from_any_replica: false,
-        in_files: false,
-        deadline,
-    };
+    let limits =
+        ReadLimits { bytes_max, bytes_min: 0, read_committed, from_any_replica: false, deadline };
     hosted.shard.reader.read_parts(&[part], &limits).await.remove(0).1
 }
 

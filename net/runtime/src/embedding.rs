@@ -165,7 +165,7 @@ fn enter(embedding: Option<Embedding>) {
     }
 }
 
-/// The program's signals then reach only its own threads, and SIGPIPE from `sendfile` and SIGXFSZ
+/// The program's signals then reach only its own threads, and SIGPIPE and SIGXFSZ
 /// become errors whatever their handlers are. New threads inherit the mask.
 fn block_signals() {
     // SAFETY: an all-zero sigset_t is valid, and the calls change only `set` and this thread.

@@ -8,7 +8,6 @@ use std::net::SocketAddr;
 
 use bytes::{BufMut, Bytes, BytesMut};
 
-use crate::fs::FileRange;
 use crate::world;
 
 pub use crate::world::unix_listener::UnixListener;
@@ -192,13 +191,6 @@ impl TcpStream {
     pub async fn write_all(&self, bufs: &mut Vec<Bytes>) -> io::Result<()> {
         bufs.retain(|b| !b.is_empty());
         self.0.write_all(bufs).await
-    }
-
-    /// Sends `range` from the page cache, and advances it. Returns early where the cache lacks the
-    /// rest, which would block the shard; the caller then uses [`FileRange::read`]. Fails if the file
-    /// has become shorter.
-    pub async fn send_file(&self, range: &mut FileRange) -> io::Result<()> {
-        self.0.send_file(range).await
     }
 
     /// Whether a request on a Unix socket, without its length, offers shared memory that this

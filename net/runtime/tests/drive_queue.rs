@@ -5,9 +5,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use runtime::fs::{
-    AlignedBuf, DirectFile, File, IoClass, OpenOptions, TRUNCATION_BYTES, WriteBackend, drive_stats,
-};
+use runtime::fs::{AlignedBuf, DirectFile, File, IoClass, OpenOptions, WriteBackend, drive_stats};
 use runtime::shards::Context;
 use runtime::sim::{DiskFaults, NodeHandle, World};
 use runtime::task::{self, Class, Task};
@@ -154,8 +152,7 @@ fn deletion_frees_more_than_ingest_writes() {
         let _commits = task::spawn(Class::Latency, async move { commit(&wal, 10_000, true).await });
         let free = async move {
             let mut steps = 1;
-            while let left @ 1.. = deleted.free_step().await.unwrap() {
-                assert!(left.is_multiple_of(TRUNCATION_BYTES));
+            while deleted.free_step().await.unwrap() > 0 {
                 steps += 1;
             }
             steps

@@ -82,37 +82,6 @@ fn exactly_one_of_several_concurrent_claims_of_a_port_succeeds() {
 
 #[cfg(not(feature = "glommio"))]
 #[test]
-fn a_file_is_sent_through_a_full_socket_and_one_that_has_shrunk_is_an_error() {
-    use runtime::fs::{File, OpenOptions};
-    const BYTES: usize = 16 << 20;
-    block_on(async {
-        let dir = tempfile::tempdir().unwrap();
-        let file = File::open(dir.path().join("f"), &OpenOptions::READ_WRITE_CREATE).await.unwrap();
-        let content = Bytes::from_iter((0..BYTES).map(|at| (at % 251) as u8));
-        file.write_cached(0, vec![content.clone()]).unwrap();
-        assert!(file.range(1, BYTES).is_none(), "it ends beyond the file");
-        let listener = TcpListener::bind("127.0.0.1:0".parse().unwrap(), 1).unwrap();
-        let client = TcpStream::connect(listener.local_addr().unwrap()).await.unwrap();
-        let (server, _) = listener.accept().await.unwrap();
-
-        let (mut range, mut received) = (file.range(5, BYTES - 5).unwrap(), BytesMut::new());
-        let read = async {
-            while received.len() < BYTES - 5 {
-                assert_ne!(client.read(&mut received).await.unwrap(), 0);
-            }
-        };
-        zip(server.send_file(&mut range), read).await.0.unwrap();
-        assert!(range.is_empty() && received == content[5..]);
-
-        let mut range = file.range(0, 10_000).unwrap();
-        file.set_len(5_000).await.unwrap();
-        server.send_file(&mut range).await.unwrap();
-        assert_eq!(range.read().await.unwrap_err().kind(), std::io::ErrorKind::UnexpectedEof);
-    });
-}
-
-#[cfg(not(feature = "glommio"))]
-#[test]
 fn a_write_to_a_full_socket_whose_peer_has_stopped_sending_does_not_spin() {
     const ROUND_TRIPS: usize = 2_000;
     block_on(async {

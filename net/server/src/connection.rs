@@ -43,7 +43,7 @@ use crate::{
     responses::ResponseQueue,
     service::{Reply, Request, Service},
     shard_state::ShardState,
-    write_batch::{write_batch, write_file},
+    write_batch::write_batch,
 };
 
 /// Rounds before the task yields to the shard's other tasks.
@@ -73,7 +73,6 @@ where
     /// Serves the connection until it has moved, or is closed and all its requests have completed.
     /// A connection from another shard brings the bytes that it has `received`.
     pub async fn serve(self, received: BytesMut) {
-        self.info.sends_files.set(self.transport.is_plain());
         let slots = Rc::clone(&self.slots);
         let in_flight_max = self.shard.options.in_flight_max;
         let session = Session {
@@ -300,22 +299,11 @@ where
                 return reason;
             }
             let (queued, early) = (&self.responses, shard.options.detaches_early);
-            let file = queued.borrow_mut().take_file();
-            let (bytes, written) = match file {
-                // Boxed to keep the future of every connection small.
-                Some(range) => {
-                    let bytes = range.len();
-                    let write = Box::pin(write_file(transport, deadlines, queued, range, early));
-                    (bytes, deferred(write).await)
-                }
-                None => {
-                    let bytes = queued.borrow_mut().take_batch(&mut batch);
-                    let write = pin!(write_batch(transport, deadlines, queued, &mut batch, early));
-                    match deadlines.unsent.get() >= BULK_BYTES_MIN {
-                        true => (bytes, deferred(write).await),
-                        false => (bytes, write.await),
-                    }
-                }
+            let bytes = queued.borrow_mut().take_batch(&mut batch);
+            let write = pin!(write_batch(transport, deadlines, queued, &mut batch, early));
+            let written = match deadlines.unsent.get() >= BULK_BYTES_MIN {
+                true => deferred(write).await,
+                false => write.await,
             };
             match written {
                 Ok(Some(blocked)) => self.connection.info.record_blocked_write(blocked),

@@ -55,8 +55,6 @@ pub struct ConnectionInfo {
     pub activity: RefCell<Activity>,
     /// Since when the service has responded with metadata that may be stale.
     pub stale_since: Cell<Option<Instant>>,
-    /// Whether a response may include ranges of files: there is a socket, and no TLS.
-    pub sends_files: Cell<bool>,
     /// `None` until the client has authenticated.
     identity: RefCell<Option<Rc<Identity>>>,
     /// The service's own form of `identity`.
@@ -101,7 +99,6 @@ impl ConnectionInfo {
             client_software: Default::default(),
             activity: RefCell::default(),
             stale_since: Cell::new(None),
-            sends_files: Cell::new(false),
             identity: RefCell::default(),
             converted: RefCell::default(),
             session_expiry: Cell::new(None),
@@ -138,7 +135,6 @@ impl ConnectionInfo {
             client_software: sent.client_software,
             activity: RefCell::new(sent.activity),
             stale_since: Cell::new(None),
-            sends_files: Cell::new(false),
             identity: RefCell::new(sent.identity.map(Rc::new)),
             converted: RefCell::default(),
             session_expiry: Cell::new(None),

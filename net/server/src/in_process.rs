@@ -29,7 +29,6 @@ pub fn response(reply: Reply) -> Result<(Vec<Bytes>, Duration), String> {
     match reply.outcome {
         Outcome::Frame(frame) => Ok((vec![frame], reply.mute)),
         Outcome::Segments(segments) => Ok((segments, reply.mute)),
-        Outcome::WithFiles(_) => Err("the response needs a socket".to_owned()),
         Outcome::Nothing => Err("the request has no response".to_owned()),
         Outcome::Close(reason) => Err(reason.into_owned()),
     }

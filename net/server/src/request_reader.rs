@@ -156,7 +156,7 @@ where
     /// Moves the connection to shared memory if `frame` offers that. An offer that is declined is
     /// an ordinary ApiVersions request.
     fn accept_shared_memory(&self, frame: &[u8]) -> bool {
-        let Connection { shard, info, transport, admission, .. } = &self.connection;
+        let Connection { shard, transport, admission, .. } = &self.connection;
         if !transport.is_memory_offer(frame) {
             return false;
         }
@@ -171,7 +171,6 @@ where
             }
             Err(_) => {}
         }
-        info.sends_files.set(transport.is_plain());
         result.is_ok()
     }
 

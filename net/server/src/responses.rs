@@ -6,33 +6,16 @@
 use std::{borrow::Cow, collections::VecDeque};
 
 use bytes::Bytes;
-use runtime::fs::FileRange;
 
 use crate::service::Outcome;
 
 const WRITE_BYTES_MAX: usize = 1 << 20;
 const WRITE_SEGMENTS_MAX: usize = 256;
 
-/// A piece of a response.
-#[derive(Debug)]
-pub enum Segment {
-    Memory(Bytes),
-    File(Box<FileRange>),
-}
-
-impl Segment {
-    fn len(&self) -> usize {
-        match self {
-            Segment::Memory(bytes) => bytes.len(),
-            Segment::File(range) => range.len(),
-        }
-    }
-}
-
 /// The bytes to write, in order, and whether the connection closes after them.
 #[derive(Debug, Default)]
 pub struct ResponseQueue {
-    segments: VecDeque<Segment>,
+    segments: VecDeque<Bytes>,
     /// How many segments at the front have been copied out of shared buffers.
     detached: usize,
     end: Option<Cow<'static, str>>,
@@ -47,16 +30,11 @@ impl ResponseQueue {
         match outcome {
             Outcome::Frame(frame) => {
                 let bytes = frame.len();
-                self.segments.push_back(Segment::Memory(frame));
+                self.segments.push_back(frame);
                 bytes
             }
             Outcome::Segments(segments) => {
                 let bytes = segments.iter().map(Bytes::len).sum();
-                self.segments.extend(segments.into_iter().map(Segment::Memory));
-                bytes
-            }
-            Outcome::WithFiles(segments) => {
-                let bytes = segments.iter().map(Segment::len).sum();
                 self.segments.extend(segments);
                 bytes
             }
@@ -83,21 +61,9 @@ impl ResponseQueue {
         let Some(segment) = self.segments.get_mut(self.detached) else {
             return false;
         };
-        if let Segment::Memory(bytes) = segment {
-            *bytes = Bytes::copy_from_slice(bytes);
-        }
+        *segment = Bytes::copy_from_slice(segment);
         self.detached += 1;
         true
-    }
-
-    /// Takes the next write, if it is from a file.
-    pub fn take_file(&mut self) -> Option<FileRange> {
-        let Segment::File(range) = self.segments.front_mut()? else { return None };
-        let part = range.split_to(WRITE_BYTES_MAX);
-        if range.is_empty() {
-            self.pop_front();
-        }
-        Some(part)
     }
 
     fn pop_front(&mut self) {
@@ -105,11 +71,11 @@ impl ResponseQueue {
         self.segments.pop_front();
     }
 
-    /// Moves the segments of the next write from memory into `batch` and returns their size.
+    /// Moves the segments of the next write into `batch` and returns their size.
     pub fn take_batch(&mut self, batch: &mut Vec<Bytes>) -> usize {
         let mut bytes = 0;
         while batch.len() < WRITE_SEGMENTS_MAX && bytes < WRITE_BYTES_MAX {
-            let Some(Segment::Memory(segment)) = self.segments.front_mut() else {
+            let Some(segment) = self.segments.front_mut() else {
                 break;
             };
             let room = WRITE_BYTES_MAX - bytes;

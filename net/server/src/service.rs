@@ -18,11 +18,10 @@ use std::{borrow::Cow, future::Future, rc::Rc, time::Duration};
 
 use bytes::Bytes;
 use protocol::RequestHeader;
-use runtime::{fs::FileRange, shards::ShardId, time::Instant};
+use runtime::{shards::ShardId, time::Instant};
 
 use crate::{
-    byte_budget::MemoryPermit, connection_info::ConnectionInfo,
-    moving_connection::MovingConnection, responses::Segment,
+    byte_budget::MemoryPermit, connection_info::ConnectionInfo, moving_connection::MovingConnection,
 };
 
 /// Handles the requests of a shard's connections.
@@ -85,7 +84,6 @@ pub struct Reply {
 pub(crate) enum Outcome {
     Frame(Bytes),
     Segments(Vec<Bytes>),
-    WithFiles(Vec<Segment>),
     Nothing,
     Close(Cow<'static, str>),
 }
@@ -99,22 +97,6 @@ impl Reply {
     /// A complete response in pieces that are written in order without being copied.
     pub fn segments(segments: Vec<Bytes>) -> Reply {
         Outcome::Segments(segments).into()
-    }
-
-    /// Like [`Reply::segments`], with one of `files` in the place of each empty segment. Only for a
-    /// connection that [sends files](ConnectionInfo::sends_files).
-    pub fn with_files(segments: Vec<Bytes>, files: Vec<FileRange>) -> Reply {
-        if files.is_empty() {
-            return Reply::segments(segments);
-        }
-        let mut files = files.into_iter();
-        let fill = |segment: Bytes| match segment.is_empty() {
-            true => Segment::File(Box::new(files.next().expect("a file for each gap"))),
-            false => Segment::Memory(segment),
-        };
-        let segments = segments.into_iter().map(fill).collect();
-        assert!(files.next().is_none(), "a file has no gap in the response");
-        Outcome::WithFiles(segments).into()
     }
 
     /// No response, for a successful produce with acks=0.

@@ -1,9 +1,9 @@
-//! Writes one batch of responses, or one range of a file, to a connection.
+//! Writes one batch of responses to a connection.
 
 use std::{cell::RefCell, future::poll_fn, io, pin::pin, task::Poll};
 
 use bytes::Bytes;
-use runtime::{fs::FileRange, task::yield_if_needed, time::Instant};
+use runtime::{task::yield_if_needed, time::Instant};
 use transport::Stream;
 
 use crate::{deadlines::ConnectionDeadlines, responses::ResponseQueue};
@@ -59,24 +59,6 @@ pub async fn write_batch(
     }
 }
 
-/// Like [`write_batch`], for a range of a file. This write cannot be dropped and begun again.
-pub async fn write_file(
-    stream: &Stream,
-    deadlines: &ConnectionDeadlines,
-    queued: &RefCell<ResponseQueue>,
-    range: FileRange,
-    detaches_early: bool,
-) -> io::Result<Option<Instant>> {
-    let mut watch = StallWatch::new(deadlines, detaches_early);
-    let mut writing = pin!(stream.write_file(range));
-    loop {
-        match poll_fn(|cx| watch.check(writing.as_mut().poll(cx))).await {
-            Some(written) => return written.map(|()| watch.blocked),
-            None => detach(queued).await,
-        }
-    }
-}
-
 async fn detach(queued: &RefCell<ResponseQueue>) {
     while queued.borrow_mut().detach_next() {
         yield_if_needed().await;
@@ -85,22 +67,17 @@ async fn detach(queued: &RefCell<ResponseQueue>) {
 
 #[cfg(test)]
 mod tests {
-    use runtime::fs::{self, File, OpenOptions};
     use runtime::net::{TcpListener, TcpStream};
 
     use super::*;
     use crate::service::Outcome;
 
     /// More than the buffers of both sockets take.
-    const FILE_BYTES: usize = 16 << 20;
+    const BATCH_BYTES: usize = 16 << 20;
 
     #[test]
-    fn a_write_from_a_file_that_has_to_wait_detaches_the_queued_responses_if_memory_is_tight() {
+    fn a_write_that_has_to_wait_detaches_the_queued_responses_if_memory_is_tight() {
         runtime::block_on(async {
-            let path = std::env::temp_dir().join(format!("write-file-{}", std::process::id()));
-            let file = File::open(&path, &OpenOptions::READ_WRITE_CREATE).await.unwrap();
-            fs::remove_file(&path).await.unwrap();
-            file.write_cached(0, vec![Bytes::from(vec![7; FILE_BYTES])]).unwrap();
             let listener = TcpListener::bind("127.0.0.1:0".parse().unwrap(), 1).unwrap();
             for detaches_early in [false, true] {
                 let _client = TcpStream::connect(listener.local_addr().unwrap()).await.unwrap();
@@ -110,9 +87,9 @@ mod tests {
                 let queued = RefCell::new(ResponseQueue::default());
                 queued.borrow_mut().push(Outcome::Frame(slab.slice(..1)));
                 let deadlines = ConnectionDeadlines::new(Instant::now());
-                let range = file.range(0, FILE_BYTES).unwrap();
+                let mut batch = vec![Bytes::from(vec![7; BATCH_BYTES])];
                 let mut write =
-                    pin!(write_file(&stream, &deadlines, &queued, range, detaches_early));
+                    pin!(write_batch(&stream, &deadlines, &queued, &mut batch, detaches_early));
                 assert!(poll_fn(|cx| Poll::Ready(write.as_mut().poll(cx))).await.is_pending());
                 assert_eq!(slab.is_unique(), detaches_early);
 

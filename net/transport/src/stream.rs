@@ -7,7 +7,6 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 
 use bytes::{BufMut, Bytes, BytesMut};
-use runtime::fs::FileRange;
 use runtime::net::{self, READ_RESERVE, Shutdown, TcpStream};
 use rustls::pki_types::ServerName;
 use rustls::{ClientConfig, ClientConnection, ServerConfig, ServerConnection};
@@ -109,11 +108,6 @@ impl Stream {
         }
     }
 
-    /// Whether the socket carries the bytes as they are, so that a file can be sent without a copy.
-    pub fn is_plain(&self) -> bool {
-        self.tls.is_none() && !self.socket.shares_memory()
-    }
-
     /// As [`TcpStream::is_memory_offer`].
     pub fn is_memory_offer(&self, frame: &[u8]) -> bool {
         self.tls.is_none() && self.socket.is_memory_offer(frame)
@@ -122,18 +116,6 @@ impl Stream {
     /// As [`TcpStream::share_memory`].
     pub fn share_memory(&self, offer: &[u8], bytes: usize) -> io::Result<()> {
         self.socket.share_memory(offer, bytes)
-    }
-
-    /// Writes all of `range`: from the page cache if possible, and otherwise through memory. The
-    /// stream is unusable if the future is dropped.
-    pub async fn write_file(&self, mut range: FileRange) -> io::Result<()> {
-        if self.is_plain() {
-            self.socket.send_file(&mut range).await?;
-        }
-        match range.is_empty() {
-            true => Ok(()),
-            false => self.write_all(&mut vec![range.read().await?]).await,
-        }
     }
 
     /// Half-closes the connection: the peer sees the end of the stream after the written bytes.

@@ -11,7 +11,7 @@ mod kafka_files;
 mod log_model;
 mod misread_length;
 mod model;
-mod read_in_place;
+mod read_cache;
 mod repair;
 mod reset;
 mod scratch;

@@ -36,6 +36,8 @@ pub struct CachedPartition {
     pub(super) rank: u64,
     /// The fetch offset at which a read is known to find nothing that the client lacks.
     pub(super) idle_offset: Option<i64>,
+    /// The last response left out records of the partition.
+    pub(super) has_backlog: bool,
 }
 
 impl CachedPartition {
@@ -55,6 +57,7 @@ impl CachedPartition {
             sent_log_start_offset: -1,
             rank: 0,
             idle_offset: None,
+            has_backlog: false,
         }
     }
 
@@ -90,6 +93,7 @@ impl CachedPartition {
         self.sent_high_watermark = if sent.failed { -1 } else { sent.high_watermark };
         self.sent_log_start_offset = sent.log_start_offset;
         self.idle_offset = sent.end_offset;
+        self.has_backlog = sent.has_backlog;
     }
 }
 
@@ -105,6 +109,8 @@ pub struct SentState {
     pub log_start_offset: i64,
     /// Bytes of records.
     pub bytes: usize,
+    /// More records could have been read at once.
+    pub has_backlog: bool,
     /// The partition has an error, a diverging epoch or a preferred replica, so it is always
     /// included.
     pub notable: bool,

@@ -267,7 +267,6 @@ mod tests {
             bytes_min: 1,
             read_committed: false,
             from_any_replica: true,
-            in_files: false,
             deadline: Instant::now() + wait,
         };
         LongPoll::new(limits, ReadPace::Prompt)

@@ -3,13 +3,19 @@
 //! Runs on the shard that serves the connection and does no I/O. With a [`SessionWatch`], the cost
 //! of a request follows the partitions that it names or that have changed.
 //!
-//! Invariant: while there is a watch, every partition is idle or its position is in `due`.
+//! A backlog in thousands of partitions takes hundreds of full responses. Each of those visits only
+//! the partitions whose turn is near, and postpones the others.
+//!
+//! Invariant: while there is a watch, every partition is idle, due or postponed.
 
 use replica::WatchId;
 
 use super::cached_partition::{PartitionKey, Partitions, SentState};
 use super::long_poll::Plan;
 use super::session_watch::SessionWatch;
+
+/// A read visits this many partitions with a backlog, and two for each in the last response.
+const BACKLOGS_READ_MIN: usize = 64;
 
 /// The partitions of one session.
 #[derive(Debug, Default)]
@@ -18,6 +24,10 @@ pub struct SessionPartitions {
     next_rank: u64,
     /// Positions in `all`. Valid, distinct and in read order only after `select_due`.
     due: Vec<u32>,
+    /// The positions that `select_due` has left for a later read.
+    postponed: Vec<u32>,
+    /// The partitions that have returned records since the last selection.
+    served: usize,
     /// Boxed to keep the future of every fetch small.
     watch: Option<Box<SessionWatch>>,
 }
@@ -51,6 +61,10 @@ impl SessionPartitions {
 
     /// Replaces the watch, which makes every partition due.
     pub fn set_watch(&mut self, watch: Option<SessionWatch>) {
+        if watch.is_some() {
+            self.served = 0;
+        }
+        self.postponed.clear();
         self.watch = watch.map(Box::new);
         self.all.values_mut().for_each(|cached| cached.idle_offset = None);
         self.due = (0..self.all.len() as u32).collect();
@@ -87,7 +101,8 @@ impl SessionPartitions {
         }
     }
 
-    /// Selects the partitions for the next read: without a watch, all of them.
+    /// Selects the partitions for the next read. Without a watch, none counts as idle. Only the first
+    /// selection after a response with records postpones any.
     pub fn select_due(&mut self) {
         match self.watch.take() {
             Some(watch) => {
@@ -96,11 +111,31 @@ impl SessionPartitions {
             }
             None => self.set_watch(None),
         }
+        self.due.extend(std::mem::take(&mut self.postponed));
         let all = &self.all;
         self.due.retain(|at| all.get_index(*at as usize).is_some_and(|(_, it)| !it.is_idle()));
         self.due.sort_by_key(|at| all[*at as usize].rank);
         self.due.dedup();
         self.due.shrink_to(4 * all.len());
+        if let served @ 1.. = std::mem::take(&mut self.served) {
+            self.postpone_after(BACKLOGS_READ_MIN + 2 * served);
+        }
+    }
+
+    /// Postpones the partitions after this many `backlogs`. With a watch, one without a backlog is due
+    /// because it has changed. It stays, since its few records may fit a nearly full response.
+    fn postpone_after(&mut self, mut backlogs: usize) {
+        let is_postponed = |position: &mut u32| {
+            let (has_backlog, is_late) = (self.all[*position as usize].has_backlog, backlogs == 0);
+            backlogs = backlogs.saturating_sub(has_backlog.into());
+            is_late && (has_backlog || self.watch.is_none())
+        };
+        self.postponed.extend(self.due.extract_if(.., is_postponed));
+    }
+
+    /// Whether the selection is complete only if it fills the response.
+    pub fn has_postponed(&self) -> bool {
+        !self.postponed.is_empty()
     }
 
     /// The subscription that a read of the due partitions must extend, if there is one.
@@ -123,6 +158,7 @@ impl SessionPartitions {
         let is_included = cached.differs_from(sent);
         cached.remember(sent);
         if sent.bytes > 0 {
+            self.served += 1;
             cached.rank = self.next_rank;
             self.next_rank += 1;
         }

@@ -120,7 +120,7 @@ async fn read<'a>(
     limits: ReadLimits,
     context: &mut FetchContext,
 ) -> Option<(Plan, ResponseBudget<'a>)> {
-    // A fetch that does not wait reads everything: a notification may still be on its way.
+    // A fetch that does not wait has no watch: a notification may still be on its way.
     let waits = limits.bytes_min > 0 && limits.deadline > ctx.received && !fetcher.is_follower;
     let mut poll = LongPoll::new(limits, ctx.connection.read_pace());
     let (mut now, mut failed_before) = (ctx.received, None);
@@ -150,6 +150,9 @@ async fn read<'a>(
         let Fetched { results, bytes_max, budget, wait } =
             ctx.read(&mut plan.parts, &mut poll, context.session()).await;
         fill_in(&mut plan.results, results, ctx.version());
+        if context.session().is_some_and(|it| it.has_postponed()) && !is_full(&plan.results) {
+            continue;
+        }
         let Some((session, wait)) = context.session().zip(wait) else {
             // The client's other connections may have used the quota while this fetch waited.
             let quota_bytes = ctx.fetch_quota_bytes().unwrap_or(usize::MAX);
@@ -181,6 +184,13 @@ async fn wait_for_change(
         Either::Right((Either::Right(_), _)) => *now = Instant::now(),
     }
     true
+}
+
+/// Whether the response has records, and had no room for those of another partition.
+fn is_full(responses: &[PartitionResponse]) -> bool {
+    let reads = || responses.iter().flat_map(|response| &response.result);
+    reads().any(|read| read.bytes > 0)
+        && reads().any(|read| read.bytes == 0 && read.has_more && !read.is_loading)
 }
 
 fn fill_in(responses: &mut [PartitionResponse], read: Vec<ReadResult>, version: i16) {

@@ -108,7 +108,6 @@ impl Cursor {
                 bytes_min: 0,
                 read_committed: false,
                 from_any_replica: false,
-                in_files: false,
                 deadline: Instant::now(),
             };
             for (_, read) in reader.read_parts(&[part], &limits).await {

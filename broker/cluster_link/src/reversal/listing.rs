@@ -127,7 +127,6 @@ async fn read(shard: &LinkShard, id: PartitionId, from: i64, bytes_max: usize) -
         bytes_min: 0,
         read_committed: true,
         from_any_replica: false,
-        in_files: false,
         deadline: Instant::now(),
     };
     shard.reader.read_parts(&[part], &limits).await.pop()?.1.ok()

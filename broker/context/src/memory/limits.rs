@@ -136,6 +136,22 @@ impl MemoryBudget {
         }
     }
 
+    /// The capacity that a shard's read cache always has: room for the reads in flight.
+    pub fn read_cache_bytes_min(&self) -> usize {
+        (self.per_shard_bytes() / if self.is_tight() { 32 } else { 8 }).min(128 * MIB)
+    }
+
+    /// The capacity of a shard's read cache while the rest of the node has `other_bytes` resident.
+    /// The caches take up to a quarter of the budget, out of what is unused below three quarters.
+    pub fn read_cache_bytes_max(&self, config: &NodeConfig, other_bytes: usize) -> usize {
+        let used_sixteenths = other_bytes.div_ceil(self.total_bytes().div_ceil(16));
+        let sixteenths = match config.is_tuned_for_latency || self.is_tight() {
+            true => 0,
+            false => 12usize.saturating_sub(used_sixteenths).min(4),
+        };
+        (self.per_shard_bytes() / 16 * sixteenths).max(self.read_cache_bytes_min())
+    }
+
     /// The size of the cache whose memory a shard touches before the node is ready.
     pub fn touched_cache_bytes(&self, config: &NodeConfig) -> usize {
         // Slabs and heap together take three times as much.
@@ -262,6 +278,17 @@ mod tests {
         assert_eq!(sizes_mib("millrace.memory.bytes=17179869184"), (128, 954));
         assert_eq!(sizes_mib("millrace.tuning=latency"), (128, 64));
         assert_eq!(sizes_mib("millrace.tail.cache.bytes=4194304"), (4, 2));
+    }
+
+    #[test]
+    fn the_read_cache_shrinks_as_the_rest_of_the_node_grows() {
+        let sizes_mib = |settings| {
+            let (budget, config) = fitted(settings, 2);
+            [0, 8, 10, 12, 20].map(|gib| budget.read_cache_bytes_max(&config, gib << 30) / MIB)
+        };
+        assert_eq!(sizes_mib("millrace.memory.bytes=17179869184"), [2048, 2048, 1024, 128, 128]);
+        assert_eq!(sizes_mib("millrace.memory.bytes=268435456"), [4; 5]);
+        assert_eq!(sizes_mib("millrace.tuning=latency"), [128; 5]);
     }
 
     #[test]

@@ -4,6 +4,8 @@
 //! task deals with what they do not count: free slabs, the allocator's free pages, and buffers that
 //! are pinned by small slices. It also publishes the use of the shares that have no gauge, and
 //! the warnings about shared pools.
+//!
+//! The read caches have no share. They get unused memory, and return it before any other cache does.
 
 use std::rc::Rc;
 use std::time::Duration;
@@ -84,10 +86,12 @@ async fn run_memory_loop(shard: Rc<Shard>) {
     let (mut work, mut is_busy) = (work_done(node), false);
     let (mut estimated_at, mut resident_min) = (None, 0);
     let mut pools = PoolMonitor::new(node.clone());
+    let mut read_cache_bytes = node.memory.read_cache_bytes_min();
+    fit_read_caches(&shard, &mut read_cache_bytes).await;
     loop {
         sleep(if is_busy { BUSY_INTERVAL } else { IDLE_INTERVAL }).await;
         is_busy = std::mem::replace(&mut work, work_done(node)).abs_diff(work) >= BUSY_BYTES_MIN;
-        let resident = resident_bytes().unwrap_or(0);
+        let resident = fit_read_caches(&shard, &mut read_cache_bytes).await.unwrap_or(0);
         resident_min = resident.min(resident_min);
         let is_short =
             resident > budget / 10 * 9 && resident > resident_min + budget / GROWTH_DIVISOR;
@@ -111,6 +115,33 @@ async fn run_memory_loop(shard: Rc<Shard>) {
         }
         pools.check(shard.api.image()).await;
     }
+}
+
+/// Updates the `capacity` of each shard's read cache. Returns the resident memory afterwards.
+async fn fit_read_caches(shard: &Rc<Shard>, capacity: &mut usize) -> Option<usize> {
+    let (node, resident) = (&shard.node, resident_bytes()?);
+    let cached: u64 = node.metrics.shards.iter().map(|it| it.read_cache_bytes.get()).sum();
+    let bytes =
+        node.memory.read_cache_bytes_max(&node.config, resident.saturating_sub(cached as usize));
+    if std::mem::replace(capacity, bytes) == bytes {
+        return Some(resident);
+    }
+    let on_shard = move |there: Rc<Shard>| async move {
+        let cache = &there.replicas.log_store.read_cache;
+        cache.set_capacity(bytes);
+        if cache.bytes() > bytes {
+            shrink_read_cache(&there, bytes).await;
+            runtime::memory::release(0).await;
+        }
+    };
+    join_all(shard.shards().map(|to| shard.on(to, on_shard))).await;
+    resident_bytes()
+}
+
+async fn shrink_read_cache(shard: &Shard, bytes_max: usize) {
+    let cache = &shard.replicas.log_store.read_cache;
+    cache.shrink_to(bytes_max).await;
+    shard.metrics.read_cache_bytes.set(cache.bytes() as u64);
 }
 
 /// A number that changes with the node's work, in bytes or their equivalent.
@@ -138,6 +169,7 @@ async fn release(shard: &Rc<Shard>, is_short: bool) {
         if !is_short {
             there.replicas.flusher.flush_before_release().await;
         }
+        shrink_read_cache(&there, 0).await;
         there.replicas.flusher.release_caches().await;
         let shares = [MemoryShare::TailCache, MemoryShare::Wal, MemoryShare::Requests];
         runtime::memory::release(shares.map(|it| there.node.memory.shard_bytes(it)).iter().sum())

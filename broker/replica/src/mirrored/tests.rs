@@ -74,7 +74,6 @@ async fn read(bench: &Bench, offset: i64) -> Read {
         bytes_min: 0,
         read_committed: true,
         from_any_replica: false,
-        in_files: false,
         deadline: runtime::time::Instant::now(),
     };
     bench.shard.reader.read_parts(&[part], &limits).await.remove(0).1.unwrap()

@@ -34,14 +34,6 @@ impl TopicTraffic {
         });
     }
 
-    /// Counts the batches of a read that were sent to a consumer.
-    pub fn count_read(&self, read: &crate::Read) {
-        match &read.in_file {
-            Some(batches) => self.count_out(batches.records, batches.range.len()),
-            None => self.count_batches_out(&read.records),
-        }
-    }
-
     /// Counts buffers of whole batches that were sent to a consumer.
     pub fn count_batches_out(&self, buffers: &[Bytes]) {
         for buffer in buffers {

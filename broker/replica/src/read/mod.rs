@@ -7,6 +7,7 @@ pub(crate) mod fallback;
 pub(crate) mod found_offset;
 pub(crate) mod lookups;
 pub(crate) mod part;
+mod prefetch;
 pub(crate) mod reader;
 pub(crate) mod segment_errors;
 pub(crate) mod stored_read;

@@ -3,7 +3,7 @@
 use std::ops::Range;
 
 use bytes::Bytes;
-use local_store::log::{AbortedTransaction, BatchesInFile};
+use local_store::log::AbortedTransaction;
 use metadata::{LeaderEpoch, NodeId, Offset, PartitionId};
 use record::BatchHeader;
 use runtime::time::Instant;
@@ -39,8 +39,6 @@ pub struct ReadLimits {
     pub read_committed: bool,
     /// Whether a follower may serve the read (Fetch v11 and later).
     pub from_any_replica: bool,
-    /// Whether the caller can send batches from their file ([`Read::in_file`]).
-    pub in_files: bool,
     /// The latest time to respond.
     pub deadline: Instant,
 }
@@ -56,8 +54,6 @@ pub struct Read {
     pub log_start_offset: Offset,
     /// Whole batches, in order.
     pub records: Vec<Bytes>,
-    /// The batches instead of `records`, if they were left in their segment.
-    pub in_file: Option<Box<BatchesInFile>>,
     /// With `read_committed`, the aborted transactions among `records`.
     pub aborted: Vec<AbortedTransaction>,
     /// Total size of the batches.
@@ -80,7 +76,7 @@ pub struct Read {
 impl Read {
     /// Leaves the batches to a later read.
     pub fn drop_records(&mut self) {
-        (self.records, self.in_file, self.bytes) = (Vec::new(), None, 0);
+        (self.records, self.bytes) = (Vec::new(), 0);
     }
 }
 

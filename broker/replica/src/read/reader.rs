@@ -1,7 +1,7 @@
 //! Reads the partitions of this shard.
 //!
 //! Runs on the shard that owns the partitions. Tail reads are slices of WAL frames and are never
-//! copied. Older offsets come from segments, as a range of the file or in one buffer, or from another
+//! copied. Older offsets come from segments, through the read cache, or from another
 //! replica if the local segments are unreadable. Offsets before the local log come from the cold reader.
 //! Reads from segments run after the shard's short work, so backlog readers do not delay producers.
 //!
@@ -15,12 +15,13 @@
 //! Once the response is full (`budget.rs`), no more files are read.
 
 use std::ops::Range;
+use std::pin::pin;
 use std::rc::Rc;
 
 use bytes::Bytes;
 use context::{Images, ShardContext};
 use futures_util::future::LocalBoxFuture;
-use local_store::log::{BatchesInFile, LogError, ReadBatches, ReadRequest};
+use local_store::log::{LogError, LogStore, ReadBatches, ReadRequest};
 use metadata::{LeaderEpoch, Offset, PartitionId};
 use partition::{PartitionState, ReadStart};
 use record::BatchHeader;
@@ -36,6 +37,7 @@ use crate::read::budget::ReadBudget;
 use crate::read::cold_reader::ColdReader;
 use crate::read::fallback::OtherSources;
 use crate::read::part::{Read, ReadError, ReadLimits, ReadPart, ReadResult};
+use crate::read::prefetch::{PrefetchWindow, has_segments, reads_segments};
 use crate::read::segment_errors::SegmentErrors;
 use crate::read::stored_read::StoredRead;
 use crate::read::strays::{first_in_former_logs, first_in_strays, select};
@@ -46,6 +48,7 @@ pub struct PartitionReader {
     pub(crate) shard: ShardContext,
     pub(crate) images: Images,
     pub(crate) partitions: Partitions,
+    pub(crate) log_store: Rc<LogStore>,
     pub(crate) raft: Rc<Raft>,
     pub(crate) aborts: Rc<AbortLookup>,
     pub(crate) segment_errors: Rc<SegmentErrors>,
@@ -68,11 +71,20 @@ impl PartitionReader {
     ) -> Vec<ReadResult> {
         self.shard.metrics.partition_reads.add(parts.len() as u64);
         let mut results = Vec::with_capacity(parts.len());
-        for part in parts {
+        let mut window = PrefetchWindow::default();
+        for (at, part) in parts.iter().enumerate() {
             if !results.is_empty() {
                 yield_if_slice_used().await;
             }
-            let partition = self.partitions.get(part.partition);
+            let mut partition = self.partitions.get(part.partition);
+            if at + 1 < parts.len()
+                && budget.reads_files()
+                && partition.as_ref().is_some_and(|it| reads_segments(it, part, limits))
+            {
+                let room = budget.bytes_left().min(self.log_store.read_cache.ahead_bytes_max());
+                window.fill(&self.partitions, &parts[at..], limits, room).await;
+                partition = self.partitions.get(part.partition);
+            }
             let cold = partition.as_ref().filter(|it| it.state.borrow().cold_end().is_some());
             let cold = cold.and_then(|_| self.cold_reader.get());
             let part = &cold.and_then(|cold| cold.skip_hole(part)).unwrap_or(*part);
@@ -86,6 +98,7 @@ impl PartitionReader {
             if let Ok(read) = &result {
                 budget.spend(part.bytes_max.unwrap_or(0), read);
             }
+            window.advance();
             results.push((part.slot, result));
         }
         results
@@ -199,16 +212,10 @@ impl PartitionReader {
                 offset_end: limit,
             };
             // Boxed to keep the future of every fetch small.
-            let in_place = Box::pin(self.read_in_place(partition, request, limits));
-            if let Some(found) = deferred(in_place).await {
-                (read.bytes, read.has_more) = (found.range.len(), found.next_offset < limit);
-                read.in_file = Some(Box::new(found));
-            } else {
-                let stored = self.read_stored(partition, request, limits).await?;
-                read.has_more = stored.has_more();
-                read.records = stored.finish();
-                read.bytes = read.records.iter().map(Bytes::len).sum();
-            }
+            let stored = Box::pin(self.read_stored(partition, request, limits)).await?;
+            read.has_more = stored.has_more();
+            read.records = stored.finish();
+            read.bytes = read.records.iter().map(Bytes::len).sum();
             if read.bytes > bytes_max {
                 self.shard.node.memory.note_batch(read.bytes);
             }
@@ -229,25 +236,20 @@ impl PartitionReader {
             || is_at_end && is_out_of_sync() && !Mutant::LeaderlessReplicaServes.is_on()
     }
 
-    /// Verifies batches in their segment, if the caller can send them from there and nothing else
-    /// needs their contents.
-    async fn read_in_place(
+    /// Reads from the segments through the read cache. `None` in the place of any error.
+    async fn read_cached(
         &self,
-        partition: &Rc<Partition>,
+        partition: &Partition,
         request: ReadRequest,
-        limits: &ReadLimits,
-    ) -> Option<BatchesInFile> {
-        let is_possible = || {
-            let has_aborts =
-                || partition.state.borrow().transactions().may_have_aborts_from(request.offset);
-            let is_owned = partition.files.are_usable() && partition.is_owned.get();
-            limits.in_files && is_owned && !(limits.read_committed && has_aborts())
-        };
-        is_possible().then_some(())?;
-        let found = partition.log.read_in_place(request).await.filter(|_| is_possible())?;
-        self.shard.metrics.segment_reads.add(1);
-        self.shard.metrics.segment_reads_in_place.add(1);
-        Some(found)
+    ) -> Option<Vec<ReadBatches>> {
+        has_segments(partition).then_some(())?;
+        let found = deferred(pin!(partition.log.read_cached(request))).await;
+        let metrics = &self.shard.metrics;
+        metrics.read_cache_bytes.set(self.log_store.read_cache.bytes() as u64);
+        let found = found.filter(|_| has_segments(partition))?;
+        metrics.segment_reads.add(1);
+        metrics.segment_reads_in_place.add(found.is_hit.into());
+        Some(found.pieces)
     }
 
     /// Reads for a consumer, starting in the segments and continuing until it finds records.
@@ -259,11 +261,15 @@ impl PartitionReader {
     ) -> Result<StoredRead, ReadError> {
         let mut stored = StoredRead::new(request);
         while let Some(next) = stored.next_request() {
-            let read = match read_cached(partition, &next) {
-                Some(read) => Ok(read),
-                None => self.read_segments(partition, next).await,
+            let cached = match read_tail(partition, &next) {
+                Some(read) => Some(vec![read]),
+                None => self.read_cached(partition, next).await,
             };
-            stored.accept(&match read {
+            if let Some(pieces) = cached {
+                stored.accept_all(&pieces);
+                continue;
+            }
+            stored.accept(&match self.read_segments(partition, next).await {
                 Err(failed @ (ReadError::Corrupt | ReadError::Storage))
                     if !Mutant::OtherReplicasNotRead.is_on() =>
                 {
@@ -385,7 +391,7 @@ impl PartitionReader {
 }
 
 /// Reads from the tail cache for a consumer that skips empty batches. It copies, which is rare.
-fn read_cached(partition: &Partition, request: &ReadRequest) -> Option<ReadBatches> {
+fn read_tail(partition: &Partition, request: &ReadRequest) -> Option<ReadBatches> {
     let ReadRequest { offset, bytes_max, min_one_batch, offset_end } = *request;
     let mut batches = Vec::new();
     let state = partition.state.borrow();
@@ -408,7 +414,6 @@ pub fn empty_read(state: &PartitionState) -> Read {
         last_stable_offset: Offset(state.last_stable_offset()),
         log_start_offset: Offset(state.earliest_offset()),
         records: Vec::new(),
-        in_file: None,
         aborted: Vec::new(),
         bytes: 0,
         diverging: None,

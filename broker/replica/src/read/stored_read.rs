@@ -62,6 +62,17 @@ impl StoredRead {
         detach_if_sparse(self.last_empty.as_mut_slice(), read.bytes.len());
     }
 
+    /// Like [`StoredRead::accept`], for a result in consecutive pieces.
+    pub fn accept_all(&mut self, pieces: &[ReadBatches]) {
+        self.is_done = true;
+        for piece in pieces {
+            self.accept(piece);
+            if self.request.offset < piece.next_offset {
+                break;
+            }
+        }
+    }
+
     fn push(&mut self, bytes: &Bytes, run: Range<usize>) {
         if !run.is_empty() {
             self.records.push(bytes.slice(run));

@@ -1,4 +1,4 @@
-//! Tests of reads that the replica's own files cannot serve.
+//! Tests of reads from segments, and of those that the replica's own files cannot serve.
 
 use std::rc::{Rc, Weak};
 
@@ -12,10 +12,11 @@ use partition::SourceOffsets;
 use record::{BatchHeader, EndTxnMarker};
 use runtime::time::Instant;
 
-use crate::fixture::{Bench, MIB, TOPIC, log_of, on_a_shard, transactional_batch};
+use crate::fixture::{Bench, MIB, TOPIC, evict_cache, log_of, on_a_shard, transactional_batch};
 use crate::read::fallback::ReadFallback;
 use crate::read::found_offset::LookupError;
 use crate::read::part::{AbortQuery, ReadError, ReadLimits, ReadPart};
+use crate::read::prefetch::PrefetchWindow;
 use crate::without_records;
 
 const ID: PartitionId = PartitionId { topic: TOPIC, index: 0 };
@@ -72,9 +73,25 @@ async fn fetch(bench: &Bench, policy: &str, read_committed: bool) -> Result<usiz
     let changes = vec![ConfigChange { key: "cleanup.policy".into(), value: Some(policy.into()) }];
     let resource = ConfigResource::Topic(TOPIC);
     bench.change(&[MetadataRecord::AlterConfig { resource, changes }]).await;
-    let part = ReadPart {
-        slot: 0,
-        partition: ID,
+    read(bench, 1, MIB, read_committed).await.remove(0)
+}
+
+/// The bytes that each of the first `partitions` returns from offset 0.
+async fn read(
+    bench: &Bench,
+    partitions: i32,
+    bytes_max: usize,
+    read_committed: bool,
+) -> Vec<Result<usize, ReadError>> {
+    let (parts, limits) = request(partitions, bytes_max, read_committed);
+    let results = bench.shard.reader.read_parts(&parts, &limits).await;
+    results.into_iter().map(|(_, result)| result.map(|read| read.bytes)).collect()
+}
+
+fn request(partitions: i32, bytes_max: usize, read_committed: bool) -> (Vec<ReadPart>, ReadLimits) {
+    let part = |index| ReadPart {
+        slot: index as u32,
+        partition: PartitionId { index, ..ID },
         offset: Offset(0),
         bytes_max: Some(MIB),
         current_leader_epoch: LeaderEpoch(-1),
@@ -82,14 +99,13 @@ async fn fetch(bench: &Bench, policy: &str, read_committed: bool) -> Result<usiz
         preferred: None,
     };
     let limits = ReadLimits {
-        bytes_max: MIB,
+        bytes_max,
         bytes_min: 0,
         read_committed,
         from_any_replica: false,
-        in_files: false,
         deadline: Instant::now(),
     };
-    bench.shard.reader.read_parts(&[part], &limits).await.remove(0).1.map(|read| read.bytes)
+    (Vec::from_iter((0..partitions).map(part)), limits)
 }
 
 fn add_other_replica(bench: &Bench) -> Rc<OtherReplica> {
@@ -164,5 +180,26 @@ fn a_compacted_replica_gives_no_outcomes_for_the_batches_of_another_one() {
         assert_eq!(ask(true).await, Ok(Vec::new()));
         fetch(&bench, "compact", false).await.unwrap();
         assert_eq!((ask(true).await, ask(false).await), (Err(ReadError::Storage), Ok(Vec::new())));
+    });
+}
+
+#[test]
+fn a_fetch_loads_its_partitions_together_if_they_fit_its_response() {
+    on_a_shard(|bench| async move {
+        for index in [0, 1] {
+            bench.write_value(index, 1_000, &[0; 10_000]).await;
+        }
+        bench.shard.flusher.flush().await.unwrap();
+        bench.shard.partitions.owned().iter().for_each(|partition| evict_cache(partition));
+        let bytes = log_of(&bench.shard.partitions.get(ID).unwrap()).bytes() as usize;
+        let cache = &bench.shard.log_store.read_cache;
+        assert_eq!(read(&bench, 2, bytes, false).await, [Ok(bytes), Ok(0)]);
+        assert!((bytes..2 * bytes).contains(&cache.bytes()));
+
+        cache.shrink_to(0).await;
+        let (parts, limits) = request(2, MIB, false);
+        PrefetchWindow::default().fill(&bench.shard.partitions, &parts, &limits, MIB).await;
+        bench.run_until(|| cache.bytes() >= 2 * bytes).await;
+        assert_eq!(read(&bench, 2, MIB, false).await, [Ok(bytes), Ok(bytes)]);
     });
 }

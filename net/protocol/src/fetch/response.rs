@@ -143,12 +143,6 @@ impl FetchResponseWriter {
 
     /// Writes one partition. Panics if all declared partitions of the topic have been written.
     pub fn partition(&mut self, p: &PartitionData<'_>) {
-        self.partition_with_gap(p, 0);
-    }
-
-    /// Like [`Self::partition`], if `gap` more bytes of batches follow its records. Unless that is
-    /// 0, the caller sends them in the place of an empty chunk.
-    pub fn partition_with_gap(&mut self, p: &PartitionData<'_>, gap: usize) {
         assert!(self.partitions_left > 0, "more partitions than declared");
         self.partitions_left -= 1;
         let (version, flexible) = (self.version, self.flexible);
@@ -169,12 +163,9 @@ impl FetchResponseWriter {
         if version >= PREFERRED_READ_REPLICA_FROM {
             out.put_i32(p.preferred_read_replica);
         }
-        out.put_bytes_len(flexible, Some(p.records.iter().map(Bytes::len).sum::<usize>() + gap));
+        out.put_bytes_len(flexible, Some(p.records.iter().map(Bytes::len).sum()));
         for records in p.records {
             self.frame.attach(records.clone());
-        }
-        if gap > 0 {
-            self.frame.leave_gap(gap);
         }
         if version >= TAGGED_FROM {
             put_partition_tags(self.frame.out(), p);

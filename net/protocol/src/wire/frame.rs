@@ -35,12 +35,6 @@ impl FrameBuilder {
         }
     }
 
-    /// Counts `len` bytes that the caller sends at the current position. An empty chunk marks it.
-    pub fn leave_gap(&mut self, len: usize) {
-        self.attached_bytes += len;
-        self.attached.push((self.out.len(), Bytes::new()));
-    }
-
     /// Bytes so far, attached ones included.
     pub fn len(&self) -> usize {
         self.out.len() + self.attached_bytes

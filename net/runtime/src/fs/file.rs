@@ -7,8 +7,20 @@ use std::rc::Rc;
 use bytes::Bytes;
 
 use super::mirror::{Access, MirroredFile, mirror_of_file};
-use super::{DriveWatch, FileRange, TRUNCATION_BYTES};
+use super::{ALIGNMENT, AlignedBuf, DriveWatch};
 use crate::world;
+
+/// The smallest part of a file that is worth freeing by itself.
+pub const TRUNCATION_BYTES: u64 = 2 << 20;
+
+/// What a large read does with bytes that the page cache lacks.
+#[derive(Copy, Clone, Debug, PartialEq, Eq)]
+pub enum PageCache {
+    /// Leaves a copy there.
+    Fill,
+    /// Reads them directly if the file system allows it, which takes a fraction of the CPU time.
+    Bypass,
+}
 
 /// How to open a [`File`].
 #[derive(Copy, Clone, Debug, Default, PartialEq, Eq)]
@@ -161,8 +173,6 @@ impl File {
     pub async fn free_step(&self) -> io::Result<u64> {
         let DriveWatch(queue) = self.watch_drive()?;
         let left = self.len().await?.saturating_sub(queue.truncation_bytes());
-        // A socket may still hold pages of the file.
-        let left = left.next_multiple_of(TRUNCATION_BYTES);
         self.set_len(left).await?;
         if queue.is_limited() {
             // The journal's next commit would otherwise discard the blocks of many steps at once.
@@ -179,12 +189,23 @@ impl File {
         }
     }
 
-    /// `len` bytes from `pos`, to be sent without a copy. `None` if they are not in the page cache,
-    /// or if no range can be had now.
-    pub fn range(&self, pos: u64, len: usize) -> Option<FileRange> {
+    /// Fills the empty buffer `into` with `len` bytes from the aligned position `pos`, or with fewer
+    /// at the end of the file.
+    pub async fn read_into(
+        &self,
+        pos: u64,
+        len: usize,
+        mut into: AlignedBuf,
+        page_cache: PageCache,
+    ) -> io::Result<AlignedBuf> {
+        assert!(pos.is_multiple_of(ALIGNMENT as u64), "position {pos} is not aligned");
+        assert!(into.is_empty() && len <= into.capacity(), "a read of {len} bytes into {into:?}");
         match &self.0 {
-            Opened::Plain(file) => FileRange::new(file, pos, len),
-            Opened::Mirrored(_) => None,
+            Opened::Plain(file) => file.read_into(pos, len, into, page_cache).await,
+            Opened::Mirrored(file) => {
+                into.extend_from_slice(&Box::pin(file.read_at(pos, len)).await?);
+                Ok(into)
+            }
         }
     }
 

@@ -11,7 +11,6 @@
 mod aligned_buf;
 mod direct_file;
 mod file;
-mod file_range;
 mod file_system;
 mod mirror;
 mod names;
@@ -22,8 +21,7 @@ mod slab_remainders;
 
 pub use aligned_buf::{ALIGNMENT, AlignedBuf};
 pub use direct_file::{DirectFile, WriteBackend};
-pub use file::{FailedSync, File, OpenOptions};
-pub use file_range::{FileRange, TRUNCATION_BYTES};
+pub use file::{FailedSync, File, OpenOptions, PageCache, TRUNCATION_BYTES};
 pub use file_system::FileSystem;
 pub use mirror::{
     Mirror, MountedMirror, copy_generation, mark_as_copy, mirror_at, path_of_copy, remove_copy,

@@ -129,7 +129,6 @@ pub async fn allocate(path: impl AsRef<Path>, len: u64) -> io::Result<()> {
 /// Frees the blocks of up to `len` bytes at the front of a file, which then read as zeros. The length
 /// stays. Returns whether it freed any, which needs [`is_only_name`].
 pub async fn free_front(path: impl AsRef<Path>, len: u64) -> io::Result<bool> {
-    // A socket may still hold pages of the file.
     let len = len - len % super::TRUNCATION_BYTES;
     match len > 0 && is_only_name(&path).await? {
         true => world::names::free_front(path.as_ref(), len).await.map(|()| true),

@@ -90,11 +90,6 @@ impl TcpStream {
         Ok(())
     }
 
-    /// Files give out no ranges on glommio.
-    pub async fn send_file(&self, _: &mut crate::fs::FileRange) -> io::Result<()> {
-        Ok(())
-    }
-
     /// Sends from one buffer, waiting for room.
     fn poll_send(&self, cx: &mut std::task::Context<'_>, buf: &[u8]) -> Poll<io::Result<usize>> {
         Pin::new(&mut *self.stream.borrow_mut()).poll_write(cx, buf)

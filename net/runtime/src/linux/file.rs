@@ -21,8 +21,8 @@ use super::mapped_prefix::MappedPrefix;
 use super::shard::Shard;
 use super::{blocking, page_cache, syscalls};
 use crate::fs::{
-    ALIGNMENT, AlignedBuf, BULK_BYTES_MIN, DriveQueue, FailedSync, OpenOptions, Pieces, SLAB_BYTES,
-    Transfer,
+    ALIGNMENT, AlignedBuf, BULK_BYTES_MIN, DriveQueue, FailedSync, OpenOptions, PageCache, Pieces,
+    SLAB_BYTES, Transfer,
 };
 
 /// From this size on a write is worth three calls instead of one. While small commits flow every
@@ -46,18 +46,16 @@ pub struct File {
     fd: Arc<OwnedFd>,
     /// The file system (or a kernel before 6.14) does not support `RWF_DONTCACHE`.
     keeps_pages: Cell<bool>,
-    /// The same file with `O_DIRECT`, opened by the first large write.
+    /// The same file with `O_DIRECT`, opened by the first large read or write.
     direct: RefCell<Direct>,
+    /// `O_NOATIME`, if the file was opened with it.
+    quiet: i32,
     queue: OnceCell<Arc<DriveQueue>>,
     /// The bytes of small writes since the last sync.
     dirty_bytes: Cell<u64>,
     /// Set by the helper thread after the first [`File::prepare_cached`].
     mapped: OnceCell<Arc<OnceLock<Option<Arc<MappedPrefix>>>>>,
 }
-
-/// An open file that any shard may read.
-#[derive(Clone)]
-pub struct SharedFile(pub(super) Arc<OwnedFd>);
 
 #[derive(Default)]
 enum Direct {
@@ -85,10 +83,11 @@ impl File {
         }
         let shard = Shard::current();
         // Updating the access time can block on the file system's journal, even for a cached read.
-        let quiet = if options.read { libc::O_NOATIME } else { 0 };
+        let mut quiet = if options.read { libc::O_NOATIME } else { 0 };
         let fd = match shard.files.open(c_path(path)?, flags | quiet, 0o644).await {
             // Only the file's owner may use `O_NOATIME`.
             Err(error) if error.raw_os_error() == Some(libc::EPERM) && quiet != 0 => {
+                quiet = 0;
                 shard.files.open(c_path(path)?, flags, 0o644).await?
             }
             opened => opened?,
@@ -101,6 +100,7 @@ impl File {
             fd: Arc::new(fd),
             keeps_pages: Cell::new(false),
             direct: RefCell::default(),
+            quiet,
             queue: OnceCell::new(),
             dirty_bytes: Cell::new(0),
             mapped: OnceCell::new(),
@@ -115,12 +115,27 @@ impl File {
         page_cache::read_at(&self.fd, pos, len).await
     }
 
-    /// `None` on glommio, whose sockets cannot wait for room without sending, and with large pages,
-    /// whose folios exceed [`crate::fs::TRUNCATION_BYTES`].
-    pub fn share(&self, _pos: u64, _len: usize) -> Option<SharedFile> {
-        let has_small_pages = page_cache::page_bytes() <= 4 << 10;
-        (cfg!(not(feature = "glommio")) && has_small_pages)
-            .then(|| SharedFile(Arc::clone(&self.fd)))
+    pub async fn read_into(
+        &self,
+        pos: u64,
+        len: usize,
+        mut into: AlignedBuf,
+        mode: PageCache,
+    ) -> io::Result<AlignedBuf> {
+        if page_cache::copy_cached(&self.fd, pos, len, &mut into).await? {
+            return Ok(into);
+        }
+        if mode == PageCache::Bypass
+            && len - into.len() >= page_cache::BYPASS_BYTES_MIN
+            && let Some(direct) = self.direct().await
+        {
+            match page_cache::read_blocks(&direct, self.queue(), pos, len, into).await {
+                (Err(e), back) if is_unsupported(&e) => into = back,
+                (result, into) => return result.map(|()| into),
+            }
+        }
+        let (result, into) = page_cache::read_blocks(&self.fd, self.queue(), pos, len, into).await;
+        result.map(|()| into)
     }
 
     pub fn prefetch(&self, pos: u64, len: usize) {
@@ -262,7 +277,7 @@ impl File {
         Ok(())
     }
 
-    /// The descriptor for direct writes. The file may have been renamed or deleted since it was
+    /// The descriptor for direct I/O. The file may have been renamed or deleted since it was
     /// opened, so it is reopened through the existing descriptor.
     async fn direct(&self) -> Option<Arc<OwnedFd>> {
         match &*self.direct.borrow() {
@@ -273,7 +288,8 @@ impl File {
         let path = CString::new(format!("/proc/self/fd/{}", self.fd.as_raw_fd()));
         let path = path.expect("digits and slashes");
         let shard = Shard::current();
-        let opened = shard.files.try_open(path, libc::O_WRONLY | libc::O_DIRECT, 0).await;
+        let opened =
+            shard.files.try_open(path, libc::O_RDWR | libc::O_DIRECT | self.quiet, 0).await;
         let (state, fd) = match opened {
             Ok(fd) => {
                 let fd = Arc::new(fd);
@@ -309,16 +325,6 @@ impl File {
 
     pub async fn close(self) -> io::Result<()> {
         Ok(())
-    }
-}
-
-impl SharedFile {
-    pub async fn read_at(&self, pos: u64, len: usize) -> io::Result<Bytes> {
-        page_cache::read_at(&self.0, pos, len).await
-    }
-
-    pub fn is_cached(&self, pos: u64, len: usize) -> bool {
-        page_cache::is_cached(&self.0, pos, len)
     }
 }
 

@@ -21,7 +21,6 @@ use super::shared_streams::SharedStream;
 pub use super::socket::{TcpListener, resolve};
 use super::socket::{cvt, open_socket, set_option, to_sockaddr};
 use super::syscalls::advance;
-use crate::fs::FileRange;
 
 /// Fewer bytes arrive in too few segments to repay two more system calls.
 const GATHER_BYTES_MIN: usize = 64 << 10;
@@ -211,29 +210,6 @@ impl TcpStream {
             Box::pin(crate::time::sleep(WRITE_RETRY_AFTER)).await;
         }
         Shard::current().reactor.poll_once(self.fd, libc::POLLOUT).await
-    }
-
-    pub async fn send_file(&self, range: &mut FileRange) -> io::Result<()> {
-        // `sendfile` has no flag for this.
-        self.socket.set_nonblocking(true)?;
-        let mut has_waited = false;
-        while !range.is_empty() && range.is_cached() {
-            let (file, mut pos) = (range.file.0.as_raw_fd(), range.pos as libc::off_t);
-            // SAFETY: both descriptors are open, and `pos` is valid for reading and writing.
-            let sent = unsafe { libc::sendfile(self.fd, file, &mut pos, range.len) };
-            match usize::try_from(sent).map_err(|_| io::Error::last_os_error()) {
-                Ok(0) => return Err(io::ErrorKind::UnexpectedEof.into()),
-                Ok(sent) if sent == range.len => range.advance(sent),
-                Err(e) if e.kind() == io::ErrorKind::Interrupted => {}
-                Err(e) if e.kind() != io::ErrorKind::WouldBlock => return Err(e),
-                partly => {
-                    let was_in_vain = std::mem::replace(&mut has_waited, true) && partly.is_err();
-                    range.advance(partly.unwrap_or(0));
-                    self.writable(was_in_vain).await?;
-                }
-            }
-        }
-        Ok(())
     }
 }
 

@@ -7,22 +7,24 @@ use std::io;
 use std::os::fd::{AsRawFd, OwnedFd};
 use std::sync::Arc;
 
-use bytes::Bytes;
+use bytes::{BufMut, Bytes};
 
 use super::drives::queue_of;
 use super::ring::is_transient;
 use super::shard::Shard;
 use super::syscalls;
 use crate::buffer_pool;
-use crate::fs::Transfer;
+use crate::fs::{ALIGNMENT, AlignedBuf, DriveQueue, Transfer};
 use crate::sync::Semaphore;
 use crate::task::{self, Class};
 
 /// A read that must not block still starts to load its whole range on recent kernels, outside the
 /// queue. So a longer one first checks that its pages are present.
 const UNCHECKED_BYTES_MAX: usize = 32 << 10;
-/// One page in this many bytes shows whether a range is cached.
-const SAMPLED_BYTES: usize = 512 << 10;
+/// A smaller read is not worth a second descriptor.
+pub(super) const BYPASS_BYTES_MIN: usize = 128 << 10;
+/// The most that [`copy_cached`] copies without a check of the time slice.
+const COPY_BYTES_MAX: usize = 256 << 10;
 /// A longer range is prefetched up to this size.
 const PREFETCH_BYTES_MAX: usize = 4 << 20;
 /// A shard drops further ranges: their readers would get there first.
@@ -89,10 +91,60 @@ async fn read_until(
     Ok(into)
 }
 
+/// Copies the cached front of a range. Returns whether that completes the read.
+pub(super) async fn copy_cached(
+    fd: &OwnedFd,
+    pos: u64,
+    len: usize,
+    into: &mut AlignedBuf,
+) -> io::Result<bool> {
+    if len > UNCHECKED_BYTES_MAX && !seems_cached(fd, pos, len) {
+        return Ok(false);
+    }
+    while into.len() < len {
+        let (done, step) = (into.len(), COPY_BYTES_MAX.min(len - into.len()));
+        let is_at_end = read_cached(fd, pos + done as u64, into, step)?;
+        if into.len() < done + step {
+            return Ok(is_at_end);
+        }
+        task::yield_if_needed().await;
+    }
+    Ok(true)
+}
+
+/// Like [`read_in_pieces`], in whole blocks, so that `fd` may be open for direct I/O.
+pub(super) async fn read_blocks(
+    fd: &Arc<OwnedFd>,
+    queue: Arc<DriveQueue>,
+    pos: u64,
+    len: usize,
+    mut into: AlignedBuf,
+) -> (io::Result<()>, AlignedBuf) {
+    let (shard, mut end) = (Shard::current(), into.len() / ALIGNMENT * ALIGNMENT);
+    into.truncate(end);
+    let mut transfer = Transfer::read(queue, len.next_multiple_of(ALIGNMENT) - end);
+    while let Some(piece) = transfer.next_piece().await {
+        end += piece;
+        while into.len() < end.min(len) {
+            let (from, left) = (pos + into.len() as u64, end - into.len());
+            let (result, back) = shard.files.read_aligned(fd, from, into, left).await;
+            into = back;
+            match result {
+                Ok(0) => return (Ok(()), into),
+                Ok(_) => {}
+                Err(e) if is_transient(&e) => {}
+                Err(e) => return (Err(e), into),
+            }
+        }
+    }
+    into.truncate(len);
+    (Ok(()), into)
+}
+
 /// Loads a range in a task of its own. A range that waits does not keep its file open.
 pub(super) fn prefetch(fd: &Arc<OwnedFd>, mut pos: u64, len: usize) {
     let len = len.min(PREFETCH_BYTES_MAX);
-    if needs_no_prefetch(fd, pos, len) {
+    if seems_cached(fd, pos, len) {
         return;
     }
     let Some(queued) = QUEUED_PREFETCHES.with(|it| it.try_acquire(1)) else { return };
@@ -112,9 +164,12 @@ pub(super) fn prefetch(fd: &Arc<OwnedFd>, mut pos: u64, len: usize) {
     task::spawn(Class::Latency, load_all).detach();
 }
 
-fn needs_no_prefetch(fd: &OwnedFd, pos: u64, len: usize) -> bool {
-    // The ends of a range are often cached by the reads next to it.
-    is_present(fd, pos, len).unwrap_or_else(|| is_cached(fd, pos + len as u64 / 2, 1))
+fn seems_cached(fd: &OwnedFd, pos: u64, len: usize) -> bool {
+    is_present(fd, pos, len).unwrap_or_else(|| {
+        // The ends of a range are often cached by the reads next to it.
+        let mut byte = Vec::with_capacity(1);
+        read_cached(fd, pos + len as u64 / 2, &mut byte, 1).is_ok() && !byte.is_empty()
+    })
 }
 
 /// Starts reading a range, and waits for its last byte. The reader meets any error itself.
@@ -123,16 +178,6 @@ fn load(fd: &OwnedFd, pos: u64, len: usize) {
     let mut last = 0;
     // SAFETY: `last` is valid for writing one byte.
     let _ = unsafe { syscalls::read(fd, pos + len as u64 - 1, &mut last, 1) };
-}
-
-/// Whether a range can be read without waiting. Looks at samples only: the kernel drops the pages
-/// of one read in their order.
-pub(super) fn is_cached(fd: &OwnedFd, pos: u64, len: usize) -> bool {
-    let mut byte = Vec::with_capacity(1);
-    (0..len).step_by(SAMPLED_BYTES).chain(len.checked_sub(1)).all(|at| {
-        byte.clear();
-        read_cached(fd, pos + at as u64, &mut byte, 1).is_ok() && !byte.is_empty()
-    })
 }
 
 /// Whether all pages of a range are cached or being loaded. `None` without `cachestat`: before
@@ -147,17 +192,17 @@ fn is_present(fd: &OwnedFd, pos: u64, len: usize) -> Option<bool> {
     (result == 0).then(|| cached >= (pos + len as u64).div_ceil(page_bytes) - pos / page_bytes)
 }
 
-pub(super) fn page_bytes() -> u64 {
+fn page_bytes() -> u64 {
     // SAFETY: a plain call without pointers.
     unsafe { libc::sysconf(libc::_SC_PAGESIZE) as u64 }
 }
 
 /// Reads from the page cache without blocking; true if the file ends there.
-fn read_cached(fd: &OwnedFd, pos: u64, into: &mut Vec<u8>, len: usize) -> io::Result<bool> {
+fn read_cached(fd: &OwnedFd, pos: u64, into: &mut impl BufMut, len: usize) -> io::Result<bool> {
     if len == 0 {
         return Ok(true);
     }
-    let iov = libc::iovec { iov_base: into.spare_capacity_mut().as_mut_ptr().cast(), iov_len: len };
+    let iov = libc::iovec { iov_base: into.chunk_mut()[..len].as_mut_ptr().cast(), iov_len: len };
     // SAFETY: `into` has spare capacity for `len` bytes.
     let n = unsafe { libc::preadv2(fd.as_raw_fd(), &iov, 1, pos as libc::off_t, libc::RWF_NOWAIT) };
     if n < 0 {
@@ -169,7 +214,7 @@ fn read_cached(fd: &OwnedFd, pos: u64, into: &mut Vec<u8>, len: usize) -> io::Re
         };
     }
     // SAFETY: the kernel has filled `n` bytes.
-    unsafe { into.set_len(n as usize) };
+    unsafe { into.advance_mut(n as usize) };
     Ok(n == 0)
 }
 

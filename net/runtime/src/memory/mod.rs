@@ -10,4 +10,4 @@ pub(crate) use process::has_small_footprint;
 #[cfg(all(target_env = "gnu", not(simulation)))]
 pub use process::trim_and_measure_heap;
 pub use process::{MAPPED_BYTES_MIN, prefer_small_footprint, resident_bytes, trim_heap};
-pub use reserve::{cache_grew, release, touch};
+pub use reserve::{cache_grew, release, touch, wait_for_slab};

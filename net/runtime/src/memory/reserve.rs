@@ -9,6 +9,7 @@ use std::cell::Cell;
 use super::heap::{FreeBlock, keep_freed_memory};
 use super::process::{has_small_footprint, owns_process, resident_bytes};
 use crate::fs::{Mapping, SLAB_BYTES, with_free_slabs};
+use crate::sync::Semaphore;
 use crate::task::{Class, compute, compute_urgent, spawn};
 
 /// The reserve is checked whenever this much was cached. A node without load never has one.
@@ -21,6 +22,7 @@ const RELEASED_BLOCKS_PER_STEP: usize = 16;
 
 thread_local! {
     static UNCHECKED_BYTES: Cell<usize> = const { Cell::new(0) };
+    static TOUCHING: Semaphore = Semaphore::new(1);
     static IS_REFILLING: Cell<bool> = const { Cell::new(false) };
 }
 
@@ -53,6 +55,18 @@ pub async fn touch(bytes: usize) {
     if bytes > 0 && has_reserve() {
         // A frame on the heap has room to grow, which the cache does not count.
         fill(2 * bytes.div_ceil(HEAP_RESERVE_BYTES), bytes.div_ceil(SLAB_BYTES)).await;
+    }
+}
+
+/// Returns once this shard has a free slab whose pages are mapped.
+pub async fn wait_for_slab() {
+    let is_missing = || has_reserve() && with_free_slabs(|free| free.is_empty());
+    if is_missing() {
+        let _alone = TOUCHING.with(Semaphore::clone).acquire(1).await;
+        if is_missing() {
+            let slab = compute_urgent(Mapping::touched).await;
+            with_free_slabs(|free| free.push(slab));
+        }
     }
 }
 

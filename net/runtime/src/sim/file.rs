@@ -15,28 +15,12 @@ use super::file_data::FileData;
 use super::kernel::Kernel;
 use super::observer::change_bytes;
 use super::rng::mix;
-use crate::fs::{BULK_BYTES_MIN, DriveQueue, FailedSync, OpenOptions, Pieces, Transfer};
+use crate::fs::{
+    AlignedBuf, BULK_BYTES_MIN, DriveQueue, FailedSync, OpenOptions, PageCache, Pieces, Transfer,
+};
 
 pub struct File {
     handle: Handle,
-}
-
-/// The bytes of a range, which stand for its pages in the cache.
-#[derive(Clone)]
-pub struct SharedFile {
-    pos: u64,
-    bytes: Bytes,
-}
-
-impl SharedFile {
-    pub async fn read_at(&self, pos: u64, len: usize) -> io::Result<Bytes> {
-        let start = (pos - self.pos) as usize;
-        Ok(self.bytes.slice(start..start + len))
-    }
-
-    pub fn is_cached(&self, pos: u64, len: usize) -> bool {
-        (pos - self.pos) as usize + len <= self.bytes.len()
-    }
 }
 
 /// An open file.
@@ -213,9 +197,16 @@ impl File {
         Arc::clone(self.handle.queue())
     }
 
-    pub fn share(&self, pos: u64, len: usize) -> Option<SharedFile> {
-        let bytes = Bytes::copy_from_slice(self.handle.data().borrow().read(pos, len));
-        Some(SharedFile { pos, bytes })
+    pub async fn read_into(
+        &self,
+        pos: u64,
+        len: usize,
+        mut into: AlignedBuf,
+        _: PageCache,
+    ) -> io::Result<AlignedBuf> {
+        self.handle.load(pos, len).await?;
+        into.extend_from_slice(self.handle.data().borrow().read(pos, len));
+        Ok(into)
     }
 
     pub async fn read_at(&self, pos: u64, len: usize) -> io::Result<Bytes> {

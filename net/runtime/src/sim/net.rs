@@ -198,12 +198,6 @@ impl TcpStream {
         .await
     }
 
-    /// Sends half of the range, as if the page cache had dropped the rest.
-    pub async fn send_file(&self, range: &mut crate::fs::FileRange) -> io::Result<()> {
-        let half = range.split_to(range.len() / 2).read().await?;
-        self.write_all(&mut Vec::from_iter((!half.is_empty()).then_some(half))).await
-    }
-
     pub async fn write_all(&self, bufs: &mut Vec<Bytes>) -> io::Result<()> {
         if self.connection.borrow().joins_nodes() {
             let kernel = Kernel::current();

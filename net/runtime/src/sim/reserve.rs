@@ -12,3 +12,6 @@ pub fn touch(_bytes: usize) -> impl Future<Output = ()> {
 pub fn release(_heap_bytes_max: usize) -> impl Future<Output = ()> {
     std::future::ready(())
 }
+
+/// Returns at once.
+pub async fn wait_for_slab() {}

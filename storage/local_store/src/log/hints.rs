@@ -13,6 +13,10 @@ pub(super) struct Hint {
     pub offset: i64,
     pub base_offset: i64,
     pub position: u64,
+    /// The size of that batch, or 0 if it is unknown. No checksum has confirmed it.
+    pub batch_bytes: usize,
+    /// The offsets from here to `offset` have been read.
+    pub read_from: i64,
 }
 
 /// The hints, oldest first, each with whether a read has continued from it.
@@ -24,9 +28,17 @@ impl Hints {
         self.0.iter().map(|(hint, _)| *hint).find(|hint| hint.offset == offset)
     }
 
-    /// Remembers where a read from `read_offset` has ended. That displaces another reader's hint
+    /// Whether one of the readers has passed `offset`.
+    pub fn was_read(&self, offset: i64) -> bool {
+        self.0.iter().any(|(hint, _)| (hint.read_from..hint.offset).contains(&offset))
+    }
+
+    /// Remembers where a read has ended. That displaces another reader's hint
     /// only beyond [`HINTS_MAX`] readers.
-    pub fn add(&mut self, read_offset: i64, hint: Hint) {
+    pub fn add(&mut self, mut hint: Hint) {
+        let read_offset = hint.read_from;
+        let joined = [read_offset, hint.offset].into_iter().filter_map(|it| self.get(it));
+        hint.read_from = joined.fold(read_offset, |from, old| from.min(old.read_from));
         let hints = &mut self.0;
         hints.retain(|(old, _)| old.offset != hint.offset);
         hints.iter_mut().for_each(|(old, is_used)| *is_used |= old.offset == read_offset);
@@ -51,7 +63,13 @@ mod tests {
     /// Reads one offset, and returns whether there was a hint for it.
     fn read(hints: &mut Hints, offset: i64) -> bool {
         let found = hints.get(offset).is_some();
-        hints.add(offset, Hint { offset: offset + 1, base_offset: 0, position: 0 });
+        hints.add(Hint {
+            offset: offset + 1,
+            base_offset: 0,
+            position: 0,
+            batch_bytes: 0,
+            read_from: offset,
+        });
         found
     }
 
@@ -69,6 +87,13 @@ mod tests {
         read(&mut hints, 0);
         assert!((1..100).all(|offset| read(&mut hints, offset) && read(&mut hints, offset)));
         assert_eq!(hints.0.len(), HINTS_MIN);
+    }
+
+    #[test]
+    fn only_the_offsets_that_a_reader_has_passed_count_as_read() {
+        let mut hints = Hints::default();
+        (500..600).chain(0..100).for_each(|offset| _ = read(&mut hints, offset));
+        assert!((0..700).filter(|it| hints.was_read(*it)).eq((0..100).chain(500..600)));
     }
 
     #[test]

@@ -34,8 +34,8 @@ pub(super) struct LogDir {
     pub topic_id: TopicId,
     /// `file.delete.delay.ms`.
     pub delete_delay: Cell<Duration>,
-    /// Identifies the directory's descriptors in the store.
-    id: u64,
+    /// Identifies the directory's descriptors and cached batches in the store.
+    pub id: u64,
     path: RefCell<Rc<PathBuf>>,
     status: Tracked<Status>,
 }

@@ -11,7 +11,10 @@
 mod aborted;
 mod active_segment;
 mod append;
+mod cached_read;
 mod checkpointed;
+mod chunk;
+mod chunk_load;
 mod cleaner_chunks;
 mod cleaner_output;
 mod compaction;
@@ -45,7 +48,7 @@ mod prepare;
 mod producer_snapshot;
 mod producers;
 mod read;
-mod read_in_place;
+mod read_cache;
 mod reaper;
 
 mod relocation;
@@ -76,6 +79,7 @@ mod unrepairable;
 mod volumes;
 
 pub use append::{Appended, WRITE_BATCHES_MAX, append_copied};
+pub use cached_read::CachedBatches;
 pub use compaction::{Compacted, CompactionBounds, Dirty};
 pub use config::LogConfig;
 pub use epoch_cache::restore_epochs;
@@ -96,7 +100,7 @@ pub use partition_metadata::{
 };
 pub use producer_snapshot::{PRODUCERS_MAX, ProducerEntries, ProducerEntry};
 pub use read::{READ_BYTES_MAX, ReadBatches, ReadRequest};
-pub use read_in_place::BatchesInFile;
+pub use read_cache::ReadCache;
 pub use relocation::{FUTURE_DIR_SUFFIX, Relocation};
 pub use removal::{Proof, RenameReason, rename_dirs};
 pub use repair::{Repair, RepairChunk};

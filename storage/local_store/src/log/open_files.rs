@@ -11,7 +11,6 @@ use std::path::Path;
 use std::rc::{Rc, Weak};
 use std::time::Duration;
 
-use runtime::collections::HashMap;
 use runtime::fs::{File, OpenOptions};
 use runtime::sync::Notify;
 use runtime::task::{self, Class};
@@ -34,7 +33,8 @@ pub(crate) struct OpenFiles {
 
 #[derive(Default)]
 struct Inner {
-    files: HashMap<FileKey, (u64, Rc<File>)>,
+    /// Ordered, so that closing a log does not visit the files of the others.
+    files: BTreeMap<FileKey, (u64, Rc<File>)>,
     /// Keys by time of last use.
     by_use: BTreeMap<u64, FileKey>,
     clock: u64,
@@ -98,7 +98,9 @@ impl OpenFiles {
     pub fn close_log(&self, log: u64) {
         let mut inner = self.inner.borrow_mut();
         inner.closings += 1;
-        let keys: Vec<FileKey> = inner.files.keys().filter(|key| key.0 == log).copied().collect();
+        let first_of = |log| (log, i64::MIN, FileKind::Log);
+        let keys =
+            Vec::from_iter(inner.files.range(first_of(log)..first_of(log + 1)).map(|it| *it.0));
         for key in keys {
             inner.remove(key);
         }
@@ -114,7 +116,10 @@ async fn close_idle(files: Weak<OpenFiles>, first: Rc<Notify>, idle: Duration) {
     let mut seen = 0;
     loop {
         let Some(strong) = files.upgrade() else { return };
-        seen = strong.inner.borrow_mut().close_unused_since(seen);
+        while strong.inner.borrow_mut().close_one_unused_since(seen) {
+            task::yield_if_slice_used().await;
+        }
+        seen = strong.inner.borrow().clock;
         let is_empty = strong.len() == 0;
         drop(strong);
         match is_empty {
@@ -125,15 +130,11 @@ async fn close_idle(files: Weak<OpenFiles>, first: Rc<Notify>, idle: Duration) {
 }
 
 impl Inner {
-    /// Closes files last used at or before `seen`. Returns the current logical clock.
-    fn close_unused_since(&mut self, seen: u64) -> u64 {
-        while let Some((used, key)) = self.by_use.first_key_value()
-            && *used <= seen
-        {
-            let key = *key;
-            self.remove(key);
-        }
-        self.clock
+    /// Closes a file that was last used at or before `seen`. Returns false if there is none.
+    fn close_one_unused_since(&mut self, seen: u64) -> bool {
+        let Some((_, &key)) = self.by_use.range(..=seen).next() else { return false };
+        self.remove(key);
+        true
     }
 
     fn touch(&mut self, key: FileKey) -> Option<Rc<File>> {

@@ -1,4 +1,4 @@
-//! Reading batches by offset.
+//! Reading batches by offset, from the files. Consumers try `cached_read.rs` first.
 //!
 //! The positions of sequential readers are cached (`hints.rs`). Any other read looks up the index
 //! and walks batch headers from there, for at most one index interval. Each large read prefetches
@@ -66,6 +66,14 @@ impl Place {
     pub fn holds(&self, header: &BatchHeader) -> bool {
         self.base_offset <= header.base_offset
             && (header.base_offset..self.end_offset).contains(&header.last_offset())
+    }
+
+    /// Where the batch with `offset` should begin, if that is known without a search.
+    pub fn expected_position(&self, offset: i64) -> Option<u64> {
+        match self.start {
+            Start::Exact(position) => Some(position),
+            Start::From(_) | Start::Index(_) => (offset <= self.base_offset).then_some(0),
+        }
     }
 
     /// The error for a segment whose batches end before `offset`.
@@ -224,8 +232,10 @@ impl Log {
             offset: next_offset,
             base_offset: place.base_offset,
             position: scan.position + end as u64,
+            batch_bytes: 0,
+            read_from: offset,
         };
-        self.inner.borrow_mut().segments.add_hint(offset, hint);
+        self.inner.borrow_mut().segments.add_hint(hint);
         Ok(Some(ReadBatches { bytes: scan.keep(end), next_offset }))
     }
 }
@@ -253,7 +263,7 @@ async fn walk_to(
 
 /// Returns the length of the prefix of `bytes` that consists of whole, valid batches within the
 /// read limits, and the offset after them. `bytes` starts at the cursor.
-async fn valid_batches(
+pub(super) async fn valid_batches(
     bytes: &[u8],
     wanted: usize,
     offset_end: i64,
@@ -317,6 +327,9 @@ impl Segments {
     /// In the active segment, checks the pending index entries before the index file.
     fn start_without_hint(&self, base_offset: i64, offset: i64) -> Start {
         let (active, pending) = (&self.state().active, &self.pending().index);
+        if offset <= base_offset {
+            return Start::From(0);
+        }
         if base_offset != active.base_offset {
             return Start::Index(None);
         }

@@ -36,6 +36,11 @@ impl SegmentScan {
         SegmentScan { file, path, position, limit, read_bytes, window, window_start: position }
     }
 
+    /// Supplies the bytes from the cursor on, which the caller has read.
+    pub fn set_buffered(&mut self, bytes: Bytes) {
+        (self.window, self.window_start) = (bytes, self.position);
+    }
+
     /// The header of the batch at the cursor; `None` at the end.
     pub async fn header(&mut self) -> Result<Option<BatchHeader>, LogError> {
         if self.position >= self.limit {

@@ -217,10 +217,14 @@ impl Segments {
         self.hints.get(offset)
     }
 
-    /// Remembers where a read from `read_offset` has ended, unless its segment is gone.
-    pub fn add_hint(&mut self, read_offset: i64, hint: Hint) {
+    pub fn was_read(&self, offset: i64) -> bool {
+        self.hints.was_read(offset)
+    }
+
+    /// Remembers where a read has ended, unless its segment is gone.
+    pub fn add_hint(&mut self, hint: Hint) {
         if self.contains(hint.base_offset) {
-            self.hints.add(read_offset, hint);
+            self.hints.add(hint);
         }
     }
 

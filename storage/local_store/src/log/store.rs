@@ -1,4 +1,4 @@
-//! What the logs of one shard share: open files, the reaper, and the file systems.
+//! What the logs of one shard share: open files, the read cache, the reaper, and the file systems.
 
 use std::cell::{Cell, OnceCell, RefCell};
 use std::rc::Rc;
@@ -8,6 +8,7 @@ use runtime::sync::Notify;
 
 use super::open_files::OpenFiles;
 use super::partition_metadata::TopicId;
+use super::read_cache::ReadCache;
 use super::reaper::Reaper;
 use super::sync_together::SYNCFS_LOGS_MIN;
 use super::volumes::Volume;
@@ -17,6 +18,8 @@ type TopicPredicate = Box<dyn Fn(TopicId) -> bool>;
 /// State shared by the logs of one shard.
 pub struct LogStore {
     pub(super) files: Rc<OpenFiles>,
+    /// Verified batches for consumers. It keeps none until it is given a capacity.
+    pub read_cache: ReadCache,
     pub(super) reaper: Rc<Reaper>,
     pub(super) next_log: Cell<u64>,
     pub(super) syncfs_logs_min: usize,
@@ -63,6 +66,7 @@ impl LogStore {
     pub fn new(options: LogStoreOptions) -> Rc<LogStore> {
         Rc::new(LogStore {
             files: OpenFiles::start(options.open_files_max, options.close_idle_after),
+            read_cache: ReadCache::new(options.open_files_max),
             reaper: Reaper::start(),
             next_log: Cell::new(0),
             syncfs_logs_min: options.syncfs_logs_min,

@@ -226,7 +226,7 @@ impl Cluster {
             }
         }
         if self.count(index, |shard| shard.segment_reads_in_place.get()) > 0 {
-            self.mark("batches were sent from their file");
+            self.mark("batches were served from the read cache");
         }
         if self.count(index, |shard| shard.produce_extents.get()) > 0 {
             self.mark("batches bypassed the WAL");

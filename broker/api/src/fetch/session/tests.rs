@@ -15,6 +15,7 @@ fn sent(high_watermark: i64, bytes: usize) -> SentState {
         high_watermark,
         log_start_offset: 0,
         bytes,
+        has_backlog: false,
         notable: false,
         failed: false,
         end_offset: None,
@@ -232,4 +233,16 @@ fn a_full_cache_has_room_for_another_client_and_idle_sessions_hold_nothing() {
     assert!(opens("other", 99));
     s.update_holdings(EVICTION_MS);
     assert_eq!((s.len(), s.pools[0].used()), (65, 0));
+}
+
+#[test]
+fn after_a_full_response_only_the_next_backlogs_are_read_unless_the_read_is_repeated() {
+    let mut s = FetchSessions::new(2);
+    let id = opened(&mut s, &Vec::from_iter(0..1_000));
+    let backlog = |slot| SentState { has_backlog: true, ..sent(5, usize::from(slot < 10)) };
+    let context = next_request(&mut s, id);
+    respond(&mut s, context, &Vec::from_iter((0..1_000).map(backlog)));
+    let mut context = next_request(&mut s, id);
+    assert_eq!(order(&mut context), Vec::from_iter(10..94));
+    assert_eq!(order(&mut context), Vec::from_iter((10..1_000).chain(0..10)));
 }

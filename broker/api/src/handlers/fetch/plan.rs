@@ -134,7 +134,6 @@ pub fn read_limits(ctx: &RequestContext, request: &FetchRequestView) -> ReadLimi
         bytes_min: (request.min_bytes.max(0) as usize).min(bytes_max),
         read_committed: request.isolation_level == 1,
         from_any_replica: request.version() >= ANY_REPLICA_FROM,
-        in_files: ctx.connection.sends_files.get(),
         deadline: ctx.received + wait,
     }
 }

@@ -26,6 +26,7 @@ pub fn sent(response: &PartitionResponse, read_committed: bool) -> SentState {
                 high_watermark: read.high_watermark.0,
                 log_start_offset: read.log_start_offset.0,
                 bytes: read.bytes,
+                has_backlog: read.has_more && !read.is_loading,
                 notable,
                 failed: false,
                 end_offset: (!notable).then_some(end.0),
@@ -35,6 +36,7 @@ pub fn sent(response: &PartitionResponse, read_committed: bool) -> SentState {
             high_watermark: -1,
             log_start_offset: -1,
             bytes: 0,
+            has_backlog: false,
             notable: true,
             failed: true,
             end_offset: None,
@@ -71,7 +73,9 @@ pub async fn write_response(
         writer.topic(&key.topic_name, Uuid::from_bytes(key.topic_id.0), topic.len());
         let reads = topic.iter().flat_map(|response| &response.result);
         if reads.clone().any(|read| read.bytes > 0) {
-            let count = |traffic: &TopicTraffic| reads.for_each(|read| traffic.count_read(read));
+            let count = |traffic: &TopicTraffic| {
+                reads.for_each(|read| traffic.count_batches_out(&read.records))
+            };
             view.count_fetched(&key.topic_name, key.topic_id, count);
         }
         for response in topic {
@@ -87,9 +91,7 @@ pub async fn write_response(
     }
     ctx.metrics().fetch_bytes.add(bytes as u64);
     let segments = writer.finish(&hints.endpoints());
-    let reads = results.into_iter().flat_map(|response| response.result);
-    let files = reads.filter_map(|read| Some(read.in_file?.range)).collect();
-    ctx.throttled(Reply::with_files(segments, files), throttle_ms)
+    ctx.throttled(Reply::segments(segments), throttle_ms)
 }
 
 /// Records a response in its session, and removes the partitions that it need not include. Returns
@@ -161,7 +163,7 @@ fn write_partition(
             .map(|(epoch, end_offset)| DivergingEpoch { epoch, end_offset }),
         ..PartitionData::failure(index, ErrorCode::None)
     };
-    writer.partition_with_gap(&data, read.in_file.as_ref().map_or(0, |it| it.range.len()));
+    writer.partition(&data);
 }
 
 /// The empty response for a client that is still over its quota, as it is when several connections

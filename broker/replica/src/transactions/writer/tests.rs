@@ -74,7 +74,6 @@ async fn read_committed(bench: &Bench, offset: i64) -> Read {
         bytes_min: 0,
         read_committed: true,
         from_any_replica: true,
-        in_files: false,
         deadline,
     };
     bench.shard.reader.read_parts(&[part], &limits).await.remove(0).1.unwrap()
