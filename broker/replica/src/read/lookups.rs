@@ -222,6 +222,8 @@ mod tests {
             let newest = || {
                 bench.shard.lookups.list_offset(PARTITION, timestamp::MAX, LeaderEpoch::NONE, false)
             };
+            // Only a search past the segment's first batch opens the index.
+            bench.write(0, 500).await;
             bench.write(0, 1_000).await;
             bench.shard.flusher.flush().await.unwrap();
             bench.write(0, 2_000).await;
@@ -229,7 +231,7 @@ mod tests {
             let first = poll_fn(|cx| Poll::Ready(search.as_mut().poll(cx))).await;
             assert_eq!(first, Poll::Pending, "it opens a file");
             bench.shard.flusher.flush().await.unwrap();
-            assert_eq!(search.await.unwrap().offset, Offset(1));
+            assert_eq!(search.await.unwrap().offset, Offset(2));
         });
     }
 
