@@ -16,16 +16,18 @@ use context::data_dir::META_PROPERTIES;
 use context::drives::{Drive, Drives};
 use metadata::TopicId;
 use runtime::fs::{DriveWatch, File, OpenOptions, drive_progress};
-use runtime::sync::Semaphore;
+use runtime::sync::{Permit, Semaphore};
 use runtime::task::{self, Class};
 use runtime::time::{Instant, timeout};
 
-/// The most extents that a shard writes to a drive at a time as a leader. The queues of other
-/// partitions grow meanwhile, and with them the extents. With 16, benchmark scenario 5 takes a fifth
-/// more CPU and is no faster.
-const LEADER_WRITES_MAX: usize = 4;
-/// With three replicas, a shard follows twice as many partitions as it leads.
-const FOLLOWER_WRITES_MAX: usize = 2 * LEADER_WRITES_MAX;
+/// A leader writes the extents of a quarter of its waiting partitions at a time, within these
+/// bounds. Concurrent syncs share the file system's commits and the drive's flushes. The queues of
+/// the others grow meanwhile, and with them the extents, which saves CPU time.
+const WAITING_PER_WRITE: usize = 4;
+const WRITES_MIN: usize = 4;
+const WRITES_MAX: usize = 32;
+/// The writes of a leader divide this many permits.
+const LEADER_PERMITS: usize = WRITES_MAX * WRITES_MAX;
 /// One file may hang on a drive that is otherwise at work.
 const BUSY_WAIT_MAX: Duration = Duration::from_secs(4);
 
@@ -53,7 +55,7 @@ impl WritesByDrive {
 
 /// The writes of a shard on one drive.
 pub(super) struct DriveWrites {
-    pub as_leader: Semaphore,
+    as_leader: Semaphore,
     pub as_follower: Semaphore,
     /// Without it, as on a node with one drive, the progress of any device counts.
     device: RefCell<Option<DriveWatch>>,
@@ -64,8 +66,8 @@ pub(super) struct DriveWrites {
 impl Default for DriveWrites {
     fn default() -> DriveWrites {
         DriveWrites {
-            as_leader: Semaphore::new(LEADER_WRITES_MAX),
-            as_follower: Semaphore::new(FOLLOWER_WRITES_MAX),
+            as_leader: Semaphore::new(LEADER_PERMITS),
+            as_follower: Semaphore::new(WRITES_MAX),
             device: RefCell::default(),
             drives_version: Cell::default(),
         }
@@ -73,6 +75,12 @@ impl Default for DriveWrites {
 }
 
 impl DriveWrites {
+    /// Waits for the turn of one of a leader's `waiting` partitions.
+    pub async fn leader_turn(&self, waiting: usize) -> Permit {
+        let writes = (waiting / WAITING_PER_WRITE).clamp(WRITES_MIN, WRITES_MAX);
+        self.as_leader.acquire(LEADER_PERMITS / writes).await
+    }
+
     /// Waits for `write` until the drive has completed nothing for `limit`.
     pub async fn unless_stalled<T>(
         &self,

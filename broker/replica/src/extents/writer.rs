@@ -138,7 +138,8 @@ impl Writer<'_> {
                     return;
                 }
                 let writes = self.queues.writes_of(self.partition);
-                let mut permit = pin!(writes.as_leader.acquire(1));
+                let waiting = self.queues.state.writers.borrow().len();
+                let mut permit = pin!(writes.leader_turn(waiting));
                 let _write = loop {
                     match timeout(PERMIT_RECHECK_INTERVAL, permit.as_mut()).await {
                         Ok(permit) => break permit,

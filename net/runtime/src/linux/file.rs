@@ -25,9 +25,8 @@ use crate::fs::{
     Transfer,
 };
 
-/// From this size on a write is worth three calls instead of one. While small commits flow every
-/// bulk write is direct, because only a direct write keeps its place in the queue until it is done.
-const DIRECT_BYTES_MIN: usize = 2 * BULK_BYTES_MIN;
+/// A smaller read goes through the page cache.
+const DIRECT_READ_BYTES_MIN: usize = 2 * BULK_BYTES_MIN;
 
 pub struct File {
     fd: Arc<OwnedFd>,
@@ -186,8 +185,7 @@ impl File {
     /// Writes whole blocks in the pieces that the queue grants, and the ends as small writes.
     async fn write_bulk(&self, mut pos: u64, mut bufs: Pieces) -> io::Result<()> {
         let queue = self.queue();
-        let is_large = bufs.len() >= DIRECT_BYTES_MIN || queue.is_limited();
-        let direct = if is_large { self.direct().await } else { None };
+        let direct = self.direct().await;
         let mut body = bufs.len();
         if direct.is_some() {
             let head = (pos.next_multiple_of(ALIGNMENT as u64) - pos) as usize;
@@ -230,17 +228,15 @@ impl File {
         pos: u64,
         blocks: Vec<Bytes>,
     ) -> io::Result<()> {
-        let write = async |blocks: Vec<Bytes>| match Shard::current()
-            .files
-            .write(direct, pos, blocks.clone(), 0)
-            .await
-        {
-            Err(e) if is_unsupported(&e) => {
-                self.direct.replace(Direct::Unsupported);
-                self.write_uncached(pos, blocks).await
-            }
-            written => written,
-        };
+        let files = &Shard::current().files;
+        let write =
+            async |blocks: Vec<Bytes>| match files.write(direct, pos, blocks.clone(), 0).await {
+                Err(e) if is_unsupported(&e) => {
+                    self.direct.replace(Direct::Unsupported);
+                    self.write_uncached(pos, blocks).await
+                }
+                written => written,
+            };
         gather::with_aligned(blocks, write).await
     }
 
