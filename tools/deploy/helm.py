@@ -142,6 +142,7 @@ def secured_cluster_checks(network: Network) -> Iterator[str]:
     addresses = [f"localhost:{31000 + ordinal}" for ordinal in range(3)]
     values = {**TLS, **SCRAM, "serviceMonitor": {"enabled": True}, "external": {"addresses": addresses}}
     values["config"] = {"log.retention.ms": 604_800_000_000}
+    values["gateway"] = {"enabled": True, "port": 4317}
     helm("lint", "--strict", values=values)
     release = Release(network, "kafka", values)
     check_references(release)
@@ -166,6 +167,12 @@ def secured_cluster_checks(network: Network) -> Iterator[str]:
     client("produce", "orders", stdin=produced[0])
     expect_failure("uthentication", lambda: client("topic", "list", password="wrong"))
     yield "clients log in with TLS and SCRAM from the Secrets"
+
+    url = f"https://{release.host(0)}:{release.ports['gateway']}/topics"
+    curl = ["curl", "--silent", "--show-error", "--fail", "--noproxy", "*", "--cacert", "certificates/ca.crt", url]
+    expect("orders" in json.loads(run(*curl, "--user", f"admin:{ADMIN_PASSWORD}")), True)
+    expect_failure("401", lambda: run(*curl))
+    yield "the gateway has the same certificate and users"
 
     for ordinal in reversed(range(3)):
         pods[ordinal].stop()
@@ -267,6 +274,7 @@ def checks() -> Iterator[str]:
         ("size", {"storage": {"size": "200GB"}}),
         ("one address for each", {"external": {"addresses": ["a:1"]}}),
         ("the chart sets node.id", {"config": {"node.id": 1}}),
+        ("gateway.enabled sets", {"gateway": {"enabled": True}, "config": {"millrace.gateway.listen": ":1"}}),
         ("needs an account", {"rack": {"nodeLabel": "zone"}}),
         ("needs serviceAccount.create", {"serviceAccount": {"name": "a", "annotations": {"role": "b"}}}),
         (

@@ -79,6 +79,17 @@ external:
   serviceType: LoadBalancer
   annotations: {}
 
+# The HTTP gateway on every node, behind a Service of its own. It has the TLS and the users of clients.
+gateway:
+  enabled: false
+  port: 8082
+  serviceType: ClusterIP
+  annotations: {}
+  # ClientIP keeps each client on one node, which the REST Proxy's consumer instances need.
+  sessionAffinity: None
+  # The origins of pages that may call the gateway from a browser.
+  origins: []
+
 serviceMonitor:
   # Needs the Prometheus operator.
   enabled: false

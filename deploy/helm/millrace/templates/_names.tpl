@@ -29,3 +29,8 @@ app.kubernetes.io/managed-by: {{ .Release.Service }}
 {{- $account := .Values.serviceAccount | default dict }}
 {{- $account.name | default (empty $account.create | ternary "" (include "millrace.name" .)) }}
 {{- end }}
+
+{{/* Empty without a gateway. `--reuse-values` brings no defaults for values that a release lacks. */}}
+{{- define "millrace.gatewayPort" -}}
+{{ if (.Values.gateway).enabled }}{{ .Values.gateway.port | default 8082 }}{{ end }}
+{{- end }}

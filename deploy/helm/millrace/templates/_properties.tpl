@@ -46,6 +46,16 @@ or 3, so adding brokers restarts no pod. Secrets appear only as placeholders.
 {{- end }}
 {{- end }}
 
+{{- with include "millrace.gatewayPort" . }}
+{{- if hasKey $.Values.config "millrace.gateway.listen" }}
+{{- fail "config: gateway.enabled sets millrace.gateway.listen; remove that key, and its port from extraPorts" }}
+{{- end }}
+{{- $_ := set $keys "millrace.gateway.listen" (printf "0.0.0.0:%s" .) }}
+{{- with $.Values.gateway.origins }}
+{{- $_ := set $keys "millrace.gateway.origins" (join "," .) }}
+{{- end }}
+{{- end }}
+
 {{- if and (.Values.rack).nodeLabel (hasKey .Values.config "broker.rack") }}
 {{- fail "config: rack.nodeLabel sets broker.rack; remove one of them" }}
 {{- end }}

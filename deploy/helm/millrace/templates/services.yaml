@@ -34,6 +34,25 @@ spec:
     - {name: kafka, port: 9092, targetPort: kafka}
     - {name: peers, port: 9093, targetPort: peers}
     - {name: metrics, port: 9644, targetPort: metrics}
+{{- if include "millrace.gatewayPort" . }}
+---
+apiVersion: v1
+kind: Service
+metadata:
+  name: {{ $name }}-gateway
+  namespace: {{ .Release.Namespace | quote }}
+  labels:
+    {{- include "millrace.labels" . | nindent 4 }}
+  annotations:
+    {{- .Values.gateway.annotations | default dict | toYaml | nindent 4 }}
+spec:
+  type: {{ .Values.gateway.serviceType | default "ClusterIP" }}
+  sessionAffinity: {{ .Values.gateway.sessionAffinity | default "None" }}
+  selector:
+    {{- include "millrace.selector" . | nindent 4 }}
+  ports:
+    - {name: gateway, port: {{ include "millrace.gatewayPort" . }}, targetPort: gateway}
+{{- end }}
 {{- range $ordinal, $address := .Values.external.addresses }}
 {{- $port := splitList ":" $address | last | int }}
 ---

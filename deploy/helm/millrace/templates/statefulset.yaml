@@ -119,6 +119,9 @@ spec:
             {{- if .Values.external.addresses }}
             - {name: external, containerPort: 9094}
             {{- end }}
+            {{- with include "millrace.gatewayPort" . }}
+            - {name: gateway, containerPort: {{ . }}}
+            {{- end }}
             {{- range .Values.extraPorts }}
             - {name: {{ .name | quote }}, containerPort: {{ .port }}}
             {{- end }}
