@@ -2,7 +2,10 @@
 //!
 //! A request names only the partitions whose offset moved, so idle ones cost nothing. A change of
 //! the set of partitions starts a new session. Without a session every request is full, and the
-//! order rotates so that no partition starves.
+//! order rotates so that no partition starves. In a session, the source rotates it.
+//!
+//! Any partition may fill a response. With equal shares, idle partitions would limit a busy one to a
+//! fraction of a response per round trip.
 
 use std::collections::BTreeMap;
 use std::rc::Rc;
@@ -19,7 +22,6 @@ use crate::source::{Leader, topic_name};
 
 /// The first version of Fetch that names topics by id.
 pub(super) const TOPIC_IDS_FROM: i16 = 13;
-const PARTITION_BYTES_MIN: usize = 1 << 20;
 const SINGLE_BYTES_MAX: usize = 128 << 10;
 
 /// A partition in a session.
@@ -105,11 +107,10 @@ impl Session {
             named = (0..self.members.len()).collect();
             named.rotate_left(self.rotation % self.members.len().max(1));
         }
-        let share = (bytes_max / self.members.len().max(1)).max(PARTITION_BYTES_MIN).min(bytes_max);
         let topic_of = |at: &usize| self.members[*at].cursor.id.topic;
         let topics = named.chunk_by(|a, b| topic_of(a) == topic_of(b)).map(|of_topic| {
             let members = of_topic.iter().map(|at| &self.members[*at]);
-            let partitions = members.map(|it| it.partition(it.position.fetch_offset, share));
+            let partitions = members.map(|it| it.partition(it.position.fetch_offset, bytes_max));
             self.members[of_topic[0]].topic(version, partitions.collect())
         });
         // The default isolation level reads open and aborted transactions too, with their markers.
@@ -131,5 +132,33 @@ impl Session {
     /// Makes the member after `served` the first of the next full request.
     pub(super) fn rotate_past(&mut self, served: usize) {
         self.rotation = served + 1;
+    }
+}
+
+#[cfg(all(test, not(simulation)))]
+mod tests {
+    use metadata::{Mirror, MirrorState, PartitionId};
+
+    use super::*;
+
+    fn member(index: i32) -> Member {
+        let (link, source_name, topic) = ("l".to_owned(), "t".to_owned(), TopicId::ZERO);
+        let mirror = Mirror { link, source_name, source_id: topic, state: MirrorState::Mirroring };
+        Member {
+            cursor: Rc::new(Cursor::new(PartitionId { topic, index }, mirror.into())),
+            assignment: (Leader { broker: 1, epoch: 0 }, 0),
+            position: Position::new(0, 0, None),
+        }
+    }
+
+    #[test]
+    fn one_busy_partition_may_fill_a_response_and_the_next_one_leads_after_it() {
+        let mut session = Session::default();
+        session.replace_members((0..3).map(member).collect());
+        session.rotate_past(0);
+        let request = session.request(TOPIC_IDS_FROM, 8 << 20, 0);
+        let partitions = request.topics[0].partitions.iter();
+        let limits: Vec<_> = partitions.map(|it| (it.partition, it.partition_max_bytes)).collect();
+        assert_eq!(limits, [1, 2, 0].map(|index| (index, request.max_bytes)));
     }
 }
