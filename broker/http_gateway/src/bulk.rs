@@ -5,16 +5,19 @@
 
 use std::borrow::Cow;
 use std::fmt;
+use std::io::BufRead;
 use std::sync::Arc;
 
 use client::BorrowedRecord;
-use http_server::Response;
+use http_server::{Response, without_byte_order_mark};
 use serde::de::{Deserializer, IgnoredAny, MapAccess, Visitor};
 use serde_json::value::RawValue;
 use serde_json::{Value, json};
 
 use crate::call::Call;
 use crate::error::{GatewayError, Result};
+use crate::loose_events::LooseEvents;
+use crate::on_invalid::{self, OnInvalid};
 use crate::produce::{self, Batches};
 use crate::{json, response, text};
 
@@ -31,9 +34,11 @@ pub(crate) async fn produce(call: &Arc<Call>, topic: &str) -> Result<Response> {
         other if LINES_MEDIA_TYPES.contains(&other) => true,
         _ => return Err(GatewayError::MediaType { expected: EXPECTED }),
     };
-    call.allow_query(&["key", "partition"])?;
+    call.allow_query(&["key", "partition", on_invalid::PARAMETER])?;
+    let on_invalid = OnInvalid::of(call)?;
     let ((), outcome) =
-        produce::produce(call, topic, move |call, to| fill(call, has_lines, to)).await?;
+        produce::produce(call, topic, move |call, to| fill(call, has_lines, on_invalid, to))
+            .await?;
     outcome.all_stored()?;
     let (mut records, mut offsets) = (0, Vec::<Value>::new());
     for (partition, batch) in outcome.batches() {
@@ -44,11 +49,20 @@ pub(crate) async fn produce(call: &Arc<Call>, topic: &str) -> Result<Response> {
             "records": batch.records,
         }));
     }
-    let list = json!({ "records": records, "offsets": offsets });
+    let mut list = json!({ "records": records, "offsets": offsets });
+    if on_invalid == OnInvalid::Skip {
+        list["skipped"] = outcome.skipped.count().into();
+        list["errors"] = outcome.skipped.first_errors().iter().map(ToString::to_string).collect();
+    }
     Ok(outcome.report(response::of_json(response::JSON, &list)))
 }
 
-fn fill(call: &Call, has_lines: bool, batches: &mut Batches<'_>) -> Result<()> {
+fn fill(
+    call: &Call,
+    has_lines: bool,
+    on_invalid: OnInvalid,
+    batches: &mut Batches<'_>,
+) -> Result<()> {
     let partition = call.query("partition").map(str::parse).transpose();
     let partition = partition.map_err(|_| GatewayError::invalid("partition must be a number"))?;
     let key_path = call.query("key");
@@ -56,38 +70,47 @@ fn fill(call: &Call, has_lines: bool, batches: &mut Batches<'_>) -> Result<()> {
         return Err(GatewayError::Invalid(format!("key may name {KEY_DEPTH_MAX} nested fields")));
     }
     let timestamp_ms = runtime::time::wall_clock_ms();
-    read_records(call.body(), has_lines, key_path, |key, value| {
-        let (key, value) = (key.map(str::as_bytes), Some(value.as_bytes()));
-        batches.push(&BorrowedRecord { partition, timestamp_ms, key, value, headers: &[] })
+    read_records(call.body(), has_lines, on_invalid, key_path, |record| {
+        let (key, value) = match record {
+            Ok(record) => record,
+            Err(error) => return batches.skip(&on_invalid.tolerate(error)?),
+        };
+        let (key, value) = (key.as_deref().map(str::as_bytes), Some(value.as_bytes()));
+        match batches.push(&BorrowedRecord { partition, timestamp_ms, key, value, headers: &[] }) {
+            // Any other error is one of the URL, and would skip every record.
+            Err(error @ GatewayError::TooLarge(_)) => batches.skip(&on_invalid.tolerate(error)?),
+            pushed => pushed,
+        }
     })
 }
 
-/// Passes the key and the value of each record in `body` to `push`.
-pub(crate) fn read_records(
-    body: &[u8],
+/// A key and a value.
+pub(crate) type Record<'a> = (Option<Cow<'a, str>>, &'a str);
+
+/// Passes each record in `body` to `push`, or the error of the line or event in its place.
+pub(crate) fn read_records<'a>(
+    body: &'a [u8],
     has_lines: bool,
+    on_invalid: OnInvalid,
     key_path: Option<&str>,
-    mut push: impl FnMut(Option<&str>, &str) -> Result<()>,
+    mut push: impl FnMut(Result<Record<'a>>) -> Result<()>,
 ) -> Result<()> {
-    let mut add = |number: usize, text: &str| {
-        let key = match key_path {
-            Some(path) => key_of(text, path).map(Some),
-            None if has_lines => {
-                serde_json::from_str::<IgnoredAny>(text).map(|_| None).map_err(describe)
-            }
-            None => Ok(None),
-        };
-        let noun = if has_lines { "line" } else { "event" };
-        let key = key.map_err(|reason| GatewayError::Invalid(format!("{noun} {number}: {reason}")));
-        push(key?.as_deref(), text)
+    let noun = if has_lines { "line" } else { "event" };
+    let mut add = |number: usize, record: Result<Record<'a>, String>| {
+        push(record.map_err(|reason| GatewayError::Invalid(format!("{noun} {number}: {reason}"))))
     };
     if has_lines {
-        return lines(body)?.try_for_each(|(number, line)| add(number, line));
+        return lines(body).try_for_each(|(number, line)| add(number, record_of(line, key_path)));
+    }
+    if on_invalid == OnInvalid::Skip {
+        let mut events = (1..).zip(LooseEvents::of(without_byte_order_mark(body)));
+        return events.try_for_each(|(number, event)| add(number, record_of(event, key_path)));
     }
     let mut number = 0;
-    let mut add_event = |event: &RawValue| {
+    let mut add_event = |event: &'a RawValue| {
         number += 1;
-        add(number, event.get())
+        let key = key_path.map(|path| key_of(event.get(), path)).transpose();
+        add(number, key.map(|key| (key, event.get())))
     };
     for value in json::documents(text::of_body(body)?) {
         match value? {
@@ -101,9 +124,24 @@ pub(crate) fn read_records(
 }
 
 /// The lines that are not blank, with their numbers.
-fn lines(body: &[u8]) -> Result<impl Iterator<Item = (usize, &str)>> {
-    let lines = text::of_body(body)?.split('\n').map(str::trim_ascii);
-    Ok((1..).zip(lines).filter(|(_, line)| !line.is_empty()))
+fn lines(body: &[u8]) -> impl Iterator<Item = (usize, &[u8])> {
+    let mut rest = without_byte_order_mark(body);
+    // `skip_until` searches many bytes at a time, which `split` does not.
+    let lines = std::iter::from_fn(move || {
+        let (line, length) = (rest, rest.skip_until(b'\n').ok()?);
+        (length > 0).then(|| line[..length].trim_ascii())
+    });
+    (1..).zip(lines).filter(|(_, line)| !line.is_empty())
+}
+
+/// Validates a line or an event.
+fn record_of<'a>(item: &'a [u8], key_path: Option<&str>) -> Result<Record<'a>, String> {
+    let text = std::str::from_utf8(item)
+        .map_err(|error| format!("the text is not UTF-8 at column {}", error.valid_up_to() + 1))?;
+    match key_path {
+        Some(path) => Ok((Some(key_of(text, path)?), text)),
+        None => serde_json::from_str::<IgnoredAny>(text).map(|_| (None, text)).map_err(describe),
+    }
 }
 
 /// The text of the string, number or boolean at a dotted path. Validates the whole line.
@@ -165,9 +203,10 @@ mod tests {
 
     #[test]
     fn files_as_people_save_them_have_the_same_lines() {
-        let found: Vec<_> = lines(b"\xef\xbb\xbf1\r\n\r\n  \n\"a\"").unwrap().collect();
-        assert_eq!(found, [(1, "1"), (4, "\"a\"")]);
-        let error = lines(b"1\n22\xff").err().unwrap();
+        let found: Vec<_> = lines(b"\xef\xbb\xbf1\r\n\r\n  \n\"a\"").collect();
+        assert_eq!(found, [(1, &b"1"[..]), (4, b"\"a\"")]);
+        let error = read_records(b"1\n22\xff", true, OnInvalid::Reject, None, |it| it.map(drop))
+            .unwrap_err();
         assert_eq!(error.to_string(), "line 2: the text is not UTF-8 at column 3");
     }
 

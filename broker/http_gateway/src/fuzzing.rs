@@ -6,6 +6,7 @@ use std::time::Duration;
 use http_server::{Budget, Bytes, Request};
 
 use crate::content_coding::{self, Coding};
+use crate::on_invalid::OnInvalid;
 use crate::otlp::{SIGNALS, grpc};
 use crate::rest::{Decoder, ObjectEnds};
 use crate::{bulk, json, text};
@@ -43,11 +44,19 @@ pub fn read_arbitrary_json(body: &[u8]) -> bool {
         assert_eq!((found.ends.len(), found.is_malformed), (values.len(), false));
     }
     let accepts = |&(has_lines, key_path): &(bool, Option<&str>)| {
-        let check = |_: Option<&str>, value: &str| {
-            json::document(value).expect("only valid JSON is stored");
-            Ok(())
-        };
-        bulk::read_records(body, has_lines, key_path, check).is_ok()
+        let [strict, loose] = [OnInvalid::Reject, OnInvalid::Skip].map(|on_invalid| {
+            let mut records = Vec::new();
+            let read = bulk::read_records(body, has_lines, on_invalid, key_path, |record| {
+                if let Ok((_, value)) = &record {
+                    json::document(value).expect("only valid JSON is stored");
+                }
+                records.push(record.ok());
+                Ok(())
+            });
+            read.ok().and_then(|()| records.into_iter().collect::<Option<Vec<_>>>())
+        });
+        assert!(strict.is_none() || strict == loose, "skipping changes no valid body");
+        strict.is_some()
     };
     let ways = [(true, None), (false, None), (true, Some("a.b")), (false, Some("a.b"))];
     ways.into_iter().filter(accepts).count() > 0
@@ -59,6 +68,10 @@ pub fn read_arbitrary_otlp(body: &[u8]) -> bool {
     let body = framed.as_ref().map_or(body, |it| &it.1);
     let accepted = SIGNALS.iter().filter(|signal| {
         let request = signal.to_protobuf(body).unwrap_or_else(|_| body.to_vec());
+        let loose = signal.to_loose_protobuf(body).unwrap_or_else(|_| body.to_vec());
+        if let Ok((valid, _)) = signal.prune(&loose) {
+            signal.read(&valid, usize::MAX, &mut |_| Ok(())).expect("a pruned request is valid");
+        }
         let mut check = |piece: &[u8]| {
             assert!(piece.len() <= RECORD_BYTES_MAX);
             signal.read(piece, usize::MAX, &mut |_| Ok(())).expect("each piece is a valid request");

@@ -4,7 +4,7 @@
 //! client in its user's name, so the API layer applies ACLs and quotas, and it stores nothing.
 //!
 //! - A body is parsed to its end before the first record is sent, so a malformed one stores nothing.
-//!   A stream of version 3 is a sequence of such bodies.
+//!   A stream of version 3 is a sequence of such bodies. A request may ask to skip its bad items.
 //! - Success is reported only for acknowledged records, and the gateway's retries are idempotent.
 //! - Statuses 429 and 503 mean that nothing was stored, and carry `Retry-After`.
 #![forbid(unsafe_code)]
@@ -26,7 +26,9 @@ mod gauge;
 mod json;
 mod kafka;
 mod listener;
+mod loose_events;
 mod memory;
+mod on_invalid;
 mod otlp;
 mod produce;
 mod read;

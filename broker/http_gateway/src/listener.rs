@@ -19,6 +19,7 @@ use crate::consumers::Instances;
 use crate::error::{GatewayError, Result};
 use crate::gauge::Counted;
 use crate::memory::{Access, Memory};
+use crate::otlp::{grpc, health};
 use crate::produce::Producer;
 use crate::read::{FetchPermits, Watches};
 use crate::rejections::{Rejection, Rejections};
@@ -110,6 +111,10 @@ impl Service for Listener {
         if head.uri().path() == READY_PATH {
             return self.readiness();
         }
+        if head.uri().path() == health::CHECK_PATH {
+            let checked = health::check(&self.gateway, &head, &body).await;
+            return checked.unwrap_or_else(|error| grpc::failure(&error));
+        }
         let reply = self.reply_to(&head);
         let result = self.route(head, body, &reply.topic).await;
         self.finish(reply, result)
@@ -118,6 +123,7 @@ impl Service for Listener {
     fn reject(&self, head: &Request, status: StatusCode, message: &str) -> Response {
         match head.uri().path() {
             READY_PATH => self.readiness(),
+            health::CHECK_PATH => health::current(&self.gateway),
             _ => {
                 self.finish(self.reply_to(head), Err(GatewayError::coded(status.as_u16(), message)))
             }
@@ -125,15 +131,20 @@ impl Service for Listener {
     }
 }
 
+/// A replica that lags does not count, because the gateway reaches leaders on any node.
+pub(crate) fn why_not_ready(broker: &Broker) -> Option<&'static str> {
+    match broker.image().filter(|_| broker.node().accepts_http()) {
+        None => Some("starting or stopping\n"),
+        Some(image) => is_cut_off(&image).then_some("cut off\n"),
+    }
+}
+
 impl Listener {
-    /// For load balancers, which have no login. A replica that lags does not count, because the
-    /// gateway reaches leaders on any node.
+    /// For load balancers, which have no login.
     fn readiness(&self) -> Response {
-        let broker = &self.gateway.broker;
-        let (status, text) = match broker.image().filter(|_| broker.node().accepts_http()) {
-            None => (StatusCode::SERVICE_UNAVAILABLE, "starting or stopping\n"),
-            Some(image) if is_cut_off(&image) => (StatusCode::SERVICE_UNAVAILABLE, "cut off\n"),
-            Some(_) => (StatusCode::OK, "ready\n"),
+        let (status, text) = match why_not_ready(&self.gateway.broker) {
+            Some(reason) => (StatusCode::SERVICE_UNAVAILABLE, reason),
+            None => (StatusCode::OK, "ready\n"),
         };
         let mut response = response::of_bytes("text/plain", text);
         *response.status_mut() = status;

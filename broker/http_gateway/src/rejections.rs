@@ -54,9 +54,20 @@ impl Rejections {
         peer: Option<SocketAddr>,
         error: &GatewayError,
     ) {
+        self.record_as((reason_of(error), 1), image, topic, peer, error);
+    }
+
+    /// Like [`Rejections::record`], for several of one reason. `error` is the first.
+    pub fn record_as(
+        &self,
+        (reason, count): (&'static str, usize),
+        image: Option<Arc<Image>>,
+        topic: &str,
+        peer: Option<SocketAddr>,
+        error: &GatewayError,
+    ) {
         let exists = image.is_some_and(|image| image.topic(topic).is_some());
-        let reason = reason_of(error);
-        let series = self.count(if exists { topic } else { "" }, reason, 1);
+        let series = self.count(if exists { topic } else { "" }, reason, count as u64);
         if let Some(suppressed) = self.admit_line(series, self.began.elapsed()) {
             tracing::warn!(
                 topic = ?excerpt(topic),

@@ -21,6 +21,7 @@ pub(crate) async fn route(call: &Arc<Call>) -> Result<Response> {
         ["topics", ref rest @ ..] => rest::route_v2(call, rest).await,
         ["v3", ref rest @ ..] => rest::route_v3(call, rest).await,
         ["consumers", ref rest @ ..] => consumers::route(call, rest).await,
+        [otlp::health::SERVICE, "Watch"] => otlp::health::watch(only(Method::POST)?).await,
         [] | ["brokers"] => rest::route_root(only(Method::GET)?, &path),
         _ => match otlp::Signal::at(&path) {
             Some(signal) => otlp::export(only(Method::POST)?, signal).await,

@@ -72,6 +72,12 @@ impl User {
         rejections.record(broker.image(), topic, Some(self.caller.peer), error);
     }
 
+    /// Counts the bad items that a request has skipped, and logs the `first` error.
+    pub fn record_skipped(&self, topic: &str, items: usize, first: &GatewayError) {
+        let (Gateway { broker, rejections, .. }, peer) = (&*self.gateway, Some(self.caller.peer));
+        rejections.record_as(("skipped", items), broker.image(), topic, peer, first);
+    }
+
     /// Sends `request` once. Returns the response and its throttle time.
     pub async fn call<T: ApiRequest>(
         &self,

@@ -1,7 +1,7 @@
 //! The handler of an export request, and its responses.
 //!
-//! A malformed request is rejected as a whole. An item that no record can hold costs only itself,
-//! because no SDK repeats a request after status 413.
+//! A malformed request is rejected as a whole, unless it asks to skip its bad items. An item that no
+//! record can hold always costs only itself, because no SDK repeats a request after status 413.
 
 use std::borrow::Cow;
 use std::sync::Arc;
@@ -17,6 +17,7 @@ use super::split::Dropped;
 use super::{grpc, json, wire};
 use crate::call::Call;
 use crate::error::{GatewayError, Result};
+use crate::on_invalid::{self, OnInvalid};
 use crate::produce::{self, Batches};
 use crate::response::{self, JSON};
 
@@ -50,12 +51,21 @@ pub(crate) async fn export(call: &Arc<Call>, signal: &'static Signal) -> Result<
     let expected = "application/x-protobuf, application/json or application/grpc";
     let encoding = Encoding::of(&call.request).ok_or(GatewayError::MediaType { expected })?;
     let topic = topic_of(call, signal)?;
-    let (dropped, outcome) =
-        produce::produce(call, topic, move |call, batches| fill(call, signal, encoding, batches))
-            .await?;
+    let on_invalid = OnInvalid::of(call)?;
+    let (dropped, outcome) = produce::produce(call, topic, move |call, batches| {
+        match fill(call, signal, encoding, batches) {
+            Err(error @ GatewayError::Invalid(_)) if on_invalid == OnInvalid::Skip => {
+                fill_valid(call, signal, encoding, batches, error)
+            }
+            filled => filled,
+        }
+    })
+    .await?;
     outcome.all_stored()?;
-    if let Some(dropped) = &dropped {
-        call.user.record_rejection(topic, &dropped.error);
+    match (&dropped, on_invalid) {
+        (Some(it), OnInvalid::Skip) => call.user.record_skipped(topic, it.items, &it.error),
+        (Some(it), OnInvalid::Reject) => call.user.record_rejection(topic, &it.error),
+        (None, _) => {}
     }
     Ok(match (encoding, dropped) {
         (Encoding::Protobuf, dropped) if grpc::is_grpc(&call.request) => {
@@ -83,8 +93,8 @@ fn binary_response(dropped: Option<Dropped>) -> Vec<u8> {
 
 fn topic_of<'a>(call: &'a Call, signal: &Signal) -> Result<&'a str> {
     let header = signal.topic_header;
-    if call.request.uri().query().is_some_and(|query| !query.is_empty()) {
-        let message = format!("this route has no parameters; the header {header} names a topic");
+    if let Err(error) = call.allow_query(&[on_invalid::PARAMETER]) {
+        let message = format!("{error}; the header {header} names a topic");
         return Err(GatewayError::Invalid(message));
     }
     match signal.topic_of(&call.request) {
@@ -106,8 +116,34 @@ fn fill(
             Cow::Owned(signal.to_protobuf(call.body())?)
         }
     };
+    push_all(signal, &request, batches)
+}
+
+/// Like [`fill`] after that has failed with `error`, without the invalid parts.
+fn fill_valid(
+    call: &Call,
+    signal: &Signal,
+    encoding: Encoding,
+    batches: &mut Batches<'_>,
+    error: GatewayError,
+) -> Result<Option<Dropped>> {
+    batches.clear();
+    let request = match encoding {
+        Encoding::Protobuf => Cow::Borrowed(call.body()),
+        Encoding::Json => {
+            let _text = call.memory.charge(call.body().len())?;
+            Cow::Owned(signal.to_loose_protobuf(call.body())?)
+        }
+    };
+    let _pruned = call.memory.charge(request.len())?;
+    let Ok((valid, invalid)) = signal.prune(&request) else { return Err(error) };
+    let invalid = invalid.map(|it| Dropped { items: it.items, error });
+    Ok(Dropped::sum(invalid, push_all(signal, &valid, batches)?))
+}
+
+fn push_all(signal: &Signal, request: &[u8], batches: &mut Batches<'_>) -> Result<Option<Dropped>> {
     let timestamp_ms = runtime::time::wall_clock_ms();
-    signal.read(&request, batches.record_bytes_max(), &mut |piece| {
+    signal.read(request, batches.record_bytes_max(), &mut |piece| {
         let value = Some(piece);
         batches.push(&BorrowedRecord {
             partition: None,

@@ -34,7 +34,7 @@ pub(super) fn estimate_protobuf_bytes(body: &[u8]) -> usize {
     body.len() + 6 * elements
 }
 
-fn invalid(error: impl ToString) -> GatewayError {
+pub(super) fn invalid(error: impl ToString) -> GatewayError {
     let mut text = error.to_string();
     if text.len() > 3 * ERROR_END_BYTES {
         let start = text.floor_char_boundary(ERROR_END_BYTES);
@@ -69,7 +69,7 @@ impl<'de> Visitor<'de> for Object<'_> {
 }
 
 /// Finds the field that a key names.
-struct Name(&'static Message);
+pub(super) struct Name(pub &'static Message);
 
 impl<'de> DeserializeSeed<'de> for Name {
     type Value = Option<&'static Field>;
@@ -115,9 +115,9 @@ fn is_snake_case_of(name: &str, camel_case: &str) -> bool {
 }
 
 /// Appends the value of a field: nothing for `null`, one element, or a list.
-struct Member<'a> {
-    field: &'static Field,
-    out: &'a mut Vec<u8>,
+pub(super) struct Member<'a> {
+    pub field: &'static Field,
+    pub out: &'a mut Vec<u8>,
 }
 
 impl<'de> DeserializeSeed<'de> for Member<'_> {

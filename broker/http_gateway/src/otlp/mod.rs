@@ -9,9 +9,12 @@
 
 mod export;
 pub(crate) mod grpc;
+pub(crate) mod health;
 mod json;
 mod json_scalars;
+mod loose_json;
 mod messages;
+mod prune;
 mod schema;
 mod signal;
 mod split;

@@ -4,7 +4,7 @@ use http_server::{Request, header_text};
 
 use super::schema::Message;
 use super::split::{self, Dropped};
-use super::{json, messages, validate};
+use super::{json, loose_json, messages, prune, validate};
 use crate::error::Result;
 
 pub(crate) struct Signal {
@@ -64,6 +64,16 @@ impl Signal {
 
     pub fn to_protobuf(&self, json: &[u8]) -> Result<Vec<u8>> {
         json::to_protobuf(json, self.request)
+    }
+
+    /// Like [`Signal::to_protobuf`], with an invalid field for each invalid member.
+    pub fn to_loose_protobuf(&self, json: &[u8]) -> Result<Vec<u8>> {
+        loose_json::to_protobuf(json, self.request)
+    }
+
+    /// A binary request without its invalid parts.
+    pub fn prune(&self, request: &[u8]) -> Result<(Vec<u8>, Option<Dropped>)> {
+        prune::prune(request, self.request)
     }
 
     /// Validates a binary request, and passes it to `emit` in pieces of at most `bytes_max`.

@@ -16,13 +16,20 @@ const GROWTH_MAX: usize = 4;
 
 type Emit<'a> = &'a mut dyn FnMut(&[u8]) -> Result<()>;
 
-/// What no record can hold.
+/// What is invalid, or fits in no record.
 #[derive(Debug)]
 pub(crate) struct Dropped {
     /// Log records, spans or data points.
     pub items: usize,
     /// About the first of them.
     pub error: GatewayError,
+}
+
+impl Dropped {
+    pub fn sum(earlier: Option<Dropped>, later: Option<Dropped>) -> Option<Dropped> {
+        let add = |sum: Dropped, next: Dropped| Dropped { items: sum.items + next.items, ..sum };
+        earlier.into_iter().chain(later).reduce(add)
+    }
 }
 
 /// Passes `body`, a valid `request`, to `emit` in pieces of at most `bytes_max`, and leaves out what
@@ -58,7 +65,7 @@ fn leave_out(content: &[u8], message: &Message, dropped: &mut Option<Dropped>) {
     dropped.get_or_insert_with(first).items += count_innermost(content, message);
 }
 
-fn count_innermost(content: &[u8], message: &Message) -> usize {
+pub(super) fn count_innermost(content: &[u8], message: &Message) -> usize {
     if !message.fields.iter().any(|field| field.is_part) {
         return 1;
     }
@@ -135,20 +142,23 @@ impl Piece<'_> {
     }
 }
 
-struct Part<'a> {
-    field: &'static Field,
-    message: &'static Message,
-    content: &'a [u8],
+pub(super) struct Part<'a> {
+    pub field: &'static Field,
+    pub message: &'static Message,
+    pub content: &'a [u8],
 }
 
-/// The fields of a valid message, each with its key and length.
-fn fields<'a>(
+/// The fields of a message, each with its key and length. A malformed rest counts as one.
+pub(super) fn fields<'a>(
     mut rest: &'a [u8],
     message: &'a Message,
 ) -> impl Iterator<Item = (&'a [u8], Option<Part<'a>>)> {
     std::iter::from_fn(move || {
         let before = Some(rest).filter(|it| !it.is_empty())?;
-        let (number, value) = take_field(&mut rest).expect("the request has been validated");
+        let Ok((number, value)) = take_field(&mut rest) else {
+            rest = &[];
+            return Some((before, None));
+        };
         let part = match (message.field(number), value) {
             (
                 Some(field @ &Field { kind: Kind::Nested(message), is_part: true, .. }),

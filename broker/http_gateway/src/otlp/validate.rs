@@ -19,7 +19,7 @@ pub(super) fn count_items(body: &[u8], request: &Message, item: &Message) -> Res
     check_message(body, request, item, 1)
 }
 
-fn check_message(
+pub(super) fn check_message(
     mut rest: &[u8],
     message: &Message,
     item: &Message,

@@ -49,8 +49,7 @@ pub(super) fn put_nested<E>(
     Ok(())
 }
 
-/// An encoded field, for tests.
-#[cfg(test)]
+/// An encoded field.
 pub(super) fn delimited(number: u64, content: &[u8]) -> Vec<u8> {
     let mut out = Vec::new();
     put_delimited(&mut out, number, content);

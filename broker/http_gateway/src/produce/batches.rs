@@ -10,6 +10,7 @@ use record::BatchBuilder;
 use runtime::time::wall_clock_ms;
 
 use super::sealed::SealedBatch;
+use super::skipped::Skipped;
 use crate::call::Call;
 use crate::error::{GatewayError, Result};
 use crate::topic_partition::check_partition;
@@ -117,6 +118,7 @@ pub(super) struct Filled {
     pub queues: BTreeMap<i32, Queue>,
     /// In the order of the request.
     pub placements: Vec<Placement>,
+    pub skipped: Skipped,
 }
 
 /// Receives the records of a request. None is sent before all are accepted.
@@ -154,16 +156,26 @@ impl<'a> Batches<'a> {
         (self.filled, self.used_bytes) = Default::default();
     }
 
+    /// Leaves out the next record. Its result will be `error`.
+    pub fn skip(&mut self, error: &GatewayError) -> Result<()> {
+        let position = self.next_number()? - 1;
+        self.filled.skipped.add(position, error);
+        self.used_bytes += size_of::<Placement>();
+        Ok(())
+    }
+
+    fn next_number(&self) -> Result<usize> {
+        match self.filled.placements.len() + self.filled.skipped.count() {
+            count @ 0..RECORDS_MAX => Ok(count + 1),
+            _ => Err(GatewayError::TooLarge(format!("a request may have {RECORDS_MAX} records"))),
+        }
+    }
+
     /// Adds a record. Unless it names a partition, its key picks one as in Kafka's clients.
     pub fn push(&mut self, record: &BorrowedRecord<'_>) -> Result<()> {
         let BorrowedRecord { timestamp_ms: time, key, value, headers, .. } = *record;
         let Destination { ref name, ref topic, batch_bytes_max, needs_keys, .. } = self.destination;
-        let number = self.filled.placements.len() + 1;
-        if number > RECORDS_MAX {
-            return Err(GatewayError::TooLarge(format!(
-                "a request may have {RECORDS_MAX} records"
-            )));
-        }
+        let number = self.next_number()?;
         if needs_keys && key.is_none() {
             let message = format!("record {number} has no key, which compacted topic {name} needs");
             return Err(GatewayError::Invalid(message));

@@ -75,7 +75,7 @@ pub(super) async fn deliver(user: &User, topic: &Topic, filled: Filled) -> Outco
         join_all(by_leader.into_iter().map(|(to, lanes)| send_round(user, topic, to, lanes))).await;
     }
     let partitions = lanes.into_iter().map(|lane| (lane.index, lane.outcome)).collect();
-    Outcome { partitions, placements: filled.placements }
+    Outcome { partitions, placements: filled.placements, skipped: filled.skipped }
 }
 
 fn leader_of(user: &User, topic: &Topic, index: i32) -> Result<NodeId> {

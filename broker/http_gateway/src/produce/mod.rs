@@ -7,6 +7,7 @@ mod quotas;
 mod request;
 mod sealed;
 mod sequences;
+mod skipped;
 mod turns;
 
 pub(crate) use batches::Batches;

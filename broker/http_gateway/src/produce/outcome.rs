@@ -6,6 +6,7 @@ use http_server::{Response, ShortBody};
 use serde_json::json;
 
 use super::batches::Placement;
+use super::skipped::Skipped;
 use crate::error::{GatewayError, Result};
 use crate::response;
 
@@ -41,12 +42,15 @@ pub(super) struct PartitionOutcome {
 pub(crate) struct Outcome {
     pub(super) partitions: BTreeMap<i32, PartitionOutcome>,
     pub(super) placements: Vec<Placement>,
+    pub skipped: Skipped,
 }
 
 impl Outcome {
-    /// The result of each record, in the order in which they were pushed.
+    /// The result of each record, in the order in which they were pushed or skipped.
     pub fn records(&self) -> impl Iterator<Item = Result<Stored, &GatewayError>> {
-        self.placements.iter().map(|&Placement { partition, position }| {
+        (0..self.placements.len() + self.skipped.count()).map(|at| {
+            let Placement { partition, position } =
+                self.placements[self.skipped.kept_before(at)?];
             let PartitionOutcome { stored, failure } = &self.partitions[&partition];
             let at = stored.partition_point(|batch| batch.position + batch.records <= position);
             let Some(batch) = stored.get(at) else {
@@ -67,8 +71,11 @@ impl Outcome {
     pub fn report(&self, list: Response) -> Response {
         let (mut response, summary) = match self.all_stored() {
             Ok(()) => {
-                let summary =
+                let mut summary =
                     json!({ "records": self.placements.len(), "message": RESULTS_OMITTED });
+                if self.skipped.count() > 0 {
+                    summary["skipped"] = self.skipped.count().into();
+                }
                 (list, response::of_json(response::JSON, &summary))
             }
             Err(error) => (response::with_status_of(&error, list), response::of_error(&error)),
@@ -119,7 +126,11 @@ mod tests {
         };
         let partition = PartitionOutcome { stored: stored.iter().map(batch).collect(), failure };
         let placements = (0..4).map(|position| Placement { partition: 2, position }).collect();
-        Outcome { partitions: BTreeMap::from([(2, partition)]), placements }
+        Outcome {
+            partitions: BTreeMap::from([(2, partition)]),
+            placements,
+            skipped: Skipped::default(),
+        }
     }
 
     #[test]

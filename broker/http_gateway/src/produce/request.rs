@@ -63,7 +63,12 @@ pub(crate) async fn produce<T: Send + 'static>(
         }
     };
     let (result, filled) = build(Destination::of(&topic)).await?;
-    Ok((result, deliver(&call.user, &topic, filled).await))
+    let outcome = deliver(&call.user, &topic, filled).await;
+    // A failed request is counted as such, and its sender repeats it.
+    if let ([first, ..], Ok(())) = (outcome.skipped.first_errors(), outcome.all_stored()) {
+        call.user.record_skipped(&topic.name, outcome.skipped.count(), first);
+    }
+    Ok((result, outcome))
 }
 
 /// Has the broker create the topic, if its settings and the user's ACLs allow that.

@@ -15,6 +15,7 @@ use super::writer_schemas::subject_of_topic;
 use crate::call::Call;
 use crate::error::{GatewayError, Result};
 use crate::json::{self, Integer};
+use crate::on_invalid::OnInvalid;
 use crate::produce::Outcome;
 use crate::response;
 
@@ -69,7 +70,10 @@ pub(super) async fn produce(
     let format = format.ok_or(GatewayError::MediaType { expected: MEDIA_TYPES })?;
     let target = Target { topic: topic.to_owned(), partition, format };
     let produced =
-        sink::produce(call, topic, RESULT_BYTES, move |text, sink| target.read(text, sink)).await?;
+        sink::produce(call, topic, RESULT_BYTES, OnInvalid::of(call)?, move |text, sink| {
+            target.read(text, sink)
+        })
+        .await?;
     call.blocking(move |_| Ok(respond(&produced))).await
 }
 
@@ -93,8 +97,8 @@ impl Target {
         ];
         let timestamp_ms = runtime::time::wall_clock_ms();
         for record in records {
-            let (draft, number) = (self.draft(record, encodings, timestamp_ms), sink.count() + 1);
-            sink.add(draft.map_err(|error| json::within(format!("record {number}"), error))?)?;
+            let checked = sink.text.check(record.get());
+            sink.add(checked.and_then(|()| self.draft(record, encodings, timestamp_ms)))?;
         }
         Ok(encodings)
     }

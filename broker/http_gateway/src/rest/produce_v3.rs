@@ -13,6 +13,7 @@ use super::sink::{self, Produced};
 use super::{cluster, stream_v3};
 use crate::call::Call;
 use crate::error::{GatewayError, Result};
+use crate::on_invalid::OnInvalid;
 use crate::response;
 
 /// About the size of a record's result, without the topic's name, which it has up to three times.
@@ -32,7 +33,7 @@ pub(super) async fn produce(call: &Arc<Call>, cluster: &str, topic: &str) -> Res
     check(call, cluster)?;
     match is_stream {
         true => stream_v3::produce(call, cluster, topic, decoder).await,
-        false => produce_whole(call, cluster, topic).await,
+        false => produce_whole(call, cluster, topic, OnInvalid::of(call)?).await,
     }
 }
 
@@ -54,8 +55,9 @@ pub(super) async fn produce_whole(
     call: &Arc<Call>,
     cluster: &str,
     topic: &str,
+    on_invalid: OnInvalid,
 ) -> Result<Response> {
-    let report = Report::of(call, cluster, topic, false).await?;
+    let report = Report::of(call, cluster, topic, on_invalid, false).await?;
     call.blocking(move |_| {
         let mut body = Vec::new();
         for result in report.results() {
@@ -77,7 +79,7 @@ pub(super) async fn produce_batch(
     topic: &str,
 ) -> Result<Response> {
     check(call, cluster)?;
-    let report = Report::of(call, cluster, topic, true).await?;
+    let report = Report::of(call, cluster, topic, OnInvalid::of(call)?, true).await?;
     call.blocking(move |_| {
         let mut results = BatchResults::default();
         for result in report.results() {
@@ -146,13 +148,26 @@ struct PartView<'a> {
 
 impl Report {
     /// Writes the records of the request.
-    async fn of(call: &Arc<Call>, cluster: &str, topic: &str, is_batch: bool) -> Result<Report> {
+    async fn of(
+        call: &Arc<Call>,
+        cluster: &str,
+        topic: &str,
+        on_invalid: OnInvalid,
+        is_batch: bool,
+    ) -> Result<Report> {
         let (name, result_bytes) = (topic.to_owned(), RESULT_BYTES + 3 * topic.len());
-        let produced = sink::produce(call, topic, result_bytes, move |text, sink| match is_batch {
-            true => read_batch(&name, text, sink),
-            false => read_stream(&name, text, sink),
-        })
-        .await?;
+        let produced =
+            sink::produce(
+                call,
+                topic,
+                result_bytes,
+                on_invalid,
+                move |text, sink| match is_batch {
+                    true => read_batch(&name, text, sink),
+                    false => read_stream(&name, text, sink),
+                },
+            )
+            .await?;
         Ok(Report { cluster: cluster.to_owned(), topic: topic.to_owned(), produced })
     }
 

@@ -61,6 +61,13 @@ struct NamedValue<'a> {
     value: Option<&'a RawValue>,
 }
 
+/// A record of a batch, whatever its other fields are.
+#[derive(Deserialize)]
+struct Entry<'a> {
+    #[serde(borrow)]
+    id: Option<&'a RawValue>,
+}
+
 /// A key or a value.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -120,9 +127,15 @@ fn add<'a>(
     if number > RECORDS_MAX {
         return Err(GatewayError::TooLarge(format!("a request may have {RECORDS_MAX} records")));
     }
-    let (draft, receipt) = parse(topic, record, has_id, sink)
-        .map_err(|error| json::within(format!("record {number}"), error))?;
-    sink.add(draft).map(|()| receipt)
+    match sink.text.check(record.get()).and_then(|()| parse(topic, record, has_id, sink)) {
+        Ok((draft, receipt)) => sink.add(Ok(draft)).map(|()| receipt),
+        Err(error) => {
+            sink.add(Err(error))?;
+            // Without its id, a skipped entry could not be reported.
+            let id = has_id.then(|| entry_id(json::object::<Entry<'_>>(record)?.id)).transpose()?;
+            Ok(Receipt { id, timestamp_ms: 0, encodings: [None; 2] })
+        }
+    }
 }
 
 fn parse<'a>(

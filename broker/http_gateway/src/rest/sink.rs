@@ -11,7 +11,9 @@ use super::formats::Datum;
 use super::writer_schemas::{Registered, WriterSchemas};
 use crate::call::Call;
 use crate::error::{GatewayError, Result};
+use crate::on_invalid::OnInvalid;
 use crate::produce::{self, Batches, Outcome};
+use crate::text::LooseText;
 use crate::{json, text};
 
 /// Records are encoded once they take this much. Other users' jobs wait for one such chunk.
@@ -41,6 +43,16 @@ impl Draft<'_> {
             + self.data.iter().map(Datum::size).sum::<usize>()
             + self.headers.iter().map(of_header).sum::<usize>()
     }
+
+    /// Returns the sizes of the key and the value.
+    fn push_to(&self, batches: &mut Batches<'_>) -> Result<[i32; 2]> {
+        let Draft { partition, timestamp_ms, ref data, ref headers } = *self;
+        let [key, value] = data.each_ref().map(Datum::bytes);
+        let headers: Vec<_> =
+            headers.iter().map(|(name, value)| (name.as_bytes(), value.as_deref())).collect();
+        batches.push(&BorrowedRecord { partition, timestamp_ms, key, value, headers: &headers })?;
+        Ok([key, value].map(|it| it.map_or(-1, |bytes| bytes.len() as i32)))
+    }
 }
 
 /// What a response needs.
@@ -59,12 +71,19 @@ pub(super) async fn produce<T: Send + 'static>(
     call: &Arc<Call>,
     topic: &str,
     result_bytes: usize,
+    on_invalid: OnInvalid,
     read: impl for<'a, 'b> Fn(&'a str, &mut Sink<'a, 'b>) -> Result<T> + Send + Sync + 'static,
 ) -> Result<Produced<T>> {
     let ((read, schemas, sizes), outcome) = produce::produce(call, topic, move |call, batches| {
-        let (text, mut sink) = (text::of_body(call.body())?, Sink::new(call, batches));
+        if let Err(error) = text::of_body(call.body()) {
+            on_invalid.tolerate(error)?;
+            call.memory.grow(call.body().len())?;
+        }
+        let text = LooseText::of(call.body());
+        let mut sink = Sink::new(call, &text, on_invalid, batches);
         loop {
-            let result = read(text, &mut sink)?;
+            let result = read(text.as_str(), &mut sink)?;
+            text.check_rest()?;
             sink.flush()?;
             if sink.batches.is_trial() {
                 return Ok((result, Vec::new(), Vec::new()));
@@ -83,11 +102,14 @@ pub(super) async fn produce<T: Send + 'static>(
 
 pub(super) struct Sink<'a, 'b> {
     pub schemas: WriterSchemas<'a>,
+    pub text: &'a LooseText<'a>,
+    on_invalid: OnInvalid,
     call: &'a Call,
     batches: &'a mut Batches<'b>,
     /// One for each record in `batches`.
     sizes: Vec<[i32; 2]>,
-    chunk: Vec<Draft<'a>>,
+    /// An error stands for a record that is skipped.
+    chunk: Vec<Result<Draft<'a>>>,
     chunk_bytes: usize,
     /// The largest `chunk_bytes` so far, which is reserved.
     reserved_bytes: usize,
@@ -95,9 +117,16 @@ pub(super) struct Sink<'a, 'b> {
 }
 
 impl<'a, 'b> Sink<'a, 'b> {
-    fn new(call: &'a Call, batches: &'a mut Batches<'b>) -> Sink<'a, 'b> {
+    fn new(
+        call: &'a Call,
+        text: &'a LooseText<'a>,
+        on_invalid: OnInvalid,
+        batches: &'a mut Batches<'b>,
+    ) -> Sink<'a, 'b> {
         Sink {
             schemas: WriterSchemas::new(call),
+            text,
+            on_invalid,
             call,
             batches,
             sizes: Vec::new(),
@@ -113,8 +142,17 @@ impl<'a, 'b> Sink<'a, 'b> {
         self.sizes.len() + self.chunk.len()
     }
 
-    pub fn add(&mut self, draft: Draft<'a>) -> Result<()> {
-        self.grow_chunk(draft.size())?;
+    /// Adds a record. One that could not be read is skipped, or fails the request.
+    pub fn add(&mut self, draft: Result<Draft<'a>>) -> Result<()> {
+        let place = |error| json::within(format!("record {}", self.count() + 1), error);
+        let draft = draft.map_err(place);
+        let bytes = match &draft {
+            Ok(draft) => draft.size(),
+            Err(error) => {
+                size_of::<Draft<'_>>() + self.on_invalid.tolerate(error.clone())?.to_string().len()
+            }
+        };
+        self.grow_chunk(bytes)?;
         self.chunk.push(draft);
         if self.chunk_bytes >= CHUNK_BYTES { self.flush() } else { Ok(()) }
     }
@@ -133,13 +171,14 @@ impl<'a, 'b> Sink<'a, 'b> {
         for index in 0..self.schemas.count() {
             self.encode_chunk(index)?;
         }
-        for Draft { partition, timestamp_ms, data, headers } in self.chunk.drain(..) {
-            let [key, value] = data.each_ref().map(Datum::bytes);
-            let headers: Vec<_> =
-                headers.iter().map(|(name, value)| (name.as_bytes(), value.as_deref())).collect();
-            let record = BorrowedRecord { partition, timestamp_ms, key, value, headers: &headers };
-            self.batches.push(&record)?;
-            self.sizes.push([key, value].map(|it| it.map_or(-1, |bytes| bytes.len() as i32)));
+        for draft in self.chunk.drain(..) {
+            let sizes = match draft.and_then(|it| it.push_to(self.batches)) {
+                Ok(sizes) => sizes,
+                Err(error) => {
+                    self.batches.skip(&self.on_invalid.tolerate(error)?).map(|()| [-1; 2])?
+                }
+            };
+            self.sizes.push(sizes);
         }
         self.chunk_bytes = 0;
         Ok(())
@@ -149,7 +188,7 @@ impl<'a, 'b> Sink<'a, 'b> {
     fn encode_chunk(&mut self, index: usize) -> Result<()> {
         let (mut places, mut texts) = (Vec::new(), Vec::new());
         for (record, draft) in self.chunk.iter().enumerate() {
-            for (side, datum) in draft.data.iter().enumerate() {
+            for (side, datum) in draft.iter().flat_map(|it| &it.data).enumerate() {
                 if let Datum::Unencoded(schema, json) = *datum
                     && schema == index
                 {
@@ -164,11 +203,20 @@ impl<'a, 'b> Sink<'a, 'b> {
                 let (record, side) = places[done];
                 let number = self.sizes.len() + record + 1;
                 let place = || format!("record {number}: {}", SIDES[side]);
-                let bytes = result.map_err(|error| json::within(place(), error))?;
-                self.count_encoded(bytes.len())?;
-                self.chunk[record].data[side] = Datum::Bytes(bytes.into());
+                match result.map_err(|error| json::within(place(), error)) {
+                    Ok(bytes) => self.put_encoded(record, side, bytes)?,
+                    Err(error) => self.chunk[record] = Err(self.on_invalid.tolerate(error)?),
+                }
                 done += 1;
             }
+        }
+        Ok(())
+    }
+
+    fn put_encoded(&mut self, record: usize, side: usize, bytes: Vec<u8>) -> Result<()> {
+        self.count_encoded(bytes.len())?;
+        if let Ok(draft) = &mut self.chunk[record] {
+            draft.data[side] = Datum::Bytes(bytes.into());
         }
         Ok(())
     }

@@ -23,6 +23,7 @@ use crate::call::Call;
 use crate::error::{GatewayError, Result};
 use crate::gauge::Counted;
 use crate::memory::Access;
+use crate::on_invalid::OnInvalid;
 use crate::rejections::Rejection;
 
 /// How long the first group, and each later one, waits for more records or for the body's end.
@@ -206,7 +207,7 @@ impl Stream {
 
     async fn write(&self, records: Bytes) -> Result<Response> {
         let part = self.call.part(&self.topic, records).await?;
-        produce_whole(&part, &self.cluster, &self.topic).await
+        produce_whole(&part, &self.cluster, &self.topic, OnInvalid::of(&self.call)?).await
     }
 
     /// Like [`Stream::write`]. A quota slows a stream down, as it does a Kafka client.

@@ -38,8 +38,8 @@ pub(super) fn register(registry: &mut Registry, metrics: &GatewayMetrics) {
         let labels = [("topic", topic.clone()), ("reason", (*reason).to_owned())];
         by_cause.get_or_create(&labels).inc_by(*count);
     }
-    let help = "Requests that the HTTP gateway has failed in whole or in part; the topic is empty \
-                if it does not exist, and beyond 1,000 series";
+    let help = "Requests that the HTTP gateway has failed in whole or in part, or items with the \
+                reason skipped; the topic is empty if it does not exist, and beyond 1,000 series";
     registry.register("gateway_rejections", help, by_cause);
     for (name, help, value) in [
         ("gateway_requests", "Requests that the HTTP gateway is serving", requests),

@@ -1,5 +1,6 @@
 //! HTTP/2, and OTLP over gRPC.
 
+use base64::prelude::{BASE64_STANDARD_NO_PAD, Engine};
 use http_body_util::{BodyExt, Full};
 use hyper::body::{Bytes, Incoming};
 use hyper::client::conn::http2::{SendRequest, handshake};
@@ -118,5 +119,30 @@ fn grpc_errors_have_the_codes_by_which_an_sdk_decides_to_retry() {
             headers["grpc-status"] == code && headers.contains_key("grpc-message"),
             "{headers:?}"
         );
+        let details = headers.get("grpc-status-details-bin");
+        assert_eq!(details.is_some(), code == "14");
+        if let Some(details) = details {
+            let status = BASE64_STANDARD_NO_PAD.decode(details).unwrap();
+            let type_url = nested(&[1], b"type.googleapis.com/google.rpc.RetryInfo");
+            let one_second = nested(&[3], &[type_url, nested(&[2, 1], b"\x08\x01")].concat());
+            assert!(status.starts_with(b"\x08\x0e") && status.ends_with(&one_second));
+        }
     }
+}
+
+#[test]
+fn the_health_service_knows_its_services_and_tells_a_watcher_that_the_node_stops() {
+    let (_data, node) = start(&["millrace.stop.timeout.ms=3600000"]);
+    let (http, _idle) = (Http2::connect(&node), Http2::connect(&node));
+    let naming = |service: &str| framed(false, &nested(&[1], service.as_bytes()));
+    let check = |service| http.call("POST /grpc.health.v1.Health/Check", &[GRPC], naming(service));
+    let [serving, not_serving] = [1, 2].map(|status| framed(false, &[8, status]));
+    assert_eq!(check("").1, serving);
+    assert_eq!(check("opentelemetry.proto.collector.logs.v1.LogsService").1, serving);
+    assert_eq!(check("other").0["grpc-status"], "5");
+    let mut watch = http.send("POST /grpc.health.v1.Health/Watch", &[GRPC], naming("")).into_body();
+    assert_eq!(http.wait(watch.frame()).unwrap().unwrap().into_data().unwrap(), serving);
+    node.terminate();
+    assert_eq!(http.wait(watch.collect()).unwrap().to_bytes(), not_serving);
+    assert!(node.wait().success());
 }

@@ -11,5 +11,6 @@ mod operation;
 mod otlp;
 mod overload;
 mod rest;
+mod skipping;
 mod stopping;
 mod upload;

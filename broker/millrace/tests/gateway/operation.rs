@@ -30,6 +30,8 @@ fn rejections_are_counted_and_logged_with_their_topic_and_reason() {
     let counts =
         [count("sensors", "invalid"), count("", "invalid"), count("sensors", "media_type")];
     assert_eq!(counts, [3.0, 3.0, 1.0]);
+    http.call("POST /topics/sensors/records?invalid=skip", "a\n1\nb");
+    assert_eq!([count("sensors", "skipped"), count("sensors", "invalid")], [2.0, 3.0]);
     log.wait_for("media_type");
     let log = log.so_far();
     assert!(log.lines().any(|it| it.contains("sensors") && it.contains("line 1: EOF")), "{log}");
