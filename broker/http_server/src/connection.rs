@@ -2,13 +2,13 @@
 
 use std::convert::Infallible;
 use std::future::poll_fn;
-use std::pin::{Pin, pin};
+use std::pin::pin;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::select;
-use hyper::server::conn::{http1, http2};
+use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper_util::rt::TokioIo;
 use tokio::io::{AsyncRead, AsyncWrite};
@@ -18,6 +18,8 @@ use tokio_rustls::TlsAcceptor;
 
 use crate::activity::{Activity, Entered};
 use crate::exchange::Exchanges;
+use crate::http2;
+use crate::incoming::Incoming;
 use crate::rejected_certificates::log_failed_handshake;
 use crate::server::Site;
 use crate::service::{Peer, Service};
@@ -27,11 +29,6 @@ use crate::socket::Socket;
 const HTTP2_PREFACE: &[u8] = b"PRI *";
 const PREFACE_PAUSE: Duration = Duration::from_millis(20);
 const HTTP2_PROTOCOL: &[u8] = b"h2";
-/// The requests of one connection at a time. The specification advises at least this many.
-const HTTP2_STREAMS_MAX: u32 = 100;
-/// What a client may send before it is read. One request that waits leaves half to the others.
-const HTTP2_STREAM_WINDOW_BYTES: u32 = 128 << 10;
-const HTTP2_SEND_BUFFER_BYTES: usize = 32 << 10;
 
 /// Serves requests until the client leaves, or the connection fails, expires or is evicted.
 /// `silent` keeps it in its stage until its first request.
@@ -112,48 +109,17 @@ async fn begins_with_preface(stream: &TcpStream) -> bool {
     }
 }
 
-/// Runs the requests of an HTTP/2 connection on its thread.
-#[derive(Clone, Copy)]
-struct LocalExecutor;
-
-impl<F: Future + 'static> hyper::rt::Executor<F> for LocalExecutor {
-    fn execute(&self, future: F) {
-        tokio::task::spawn_local(future);
-    }
-}
-
 async fn serve_requests<S: Service>(
     stream: impl AsyncRead + AsyncWrite + Unpin + 'static,
     exchanges: Exchanges<S>,
     is_http2: bool,
     silent: Entered,
 ) {
-    let (exchanges, silent) = (Rc::new(exchanges), std::cell::Cell::new(Some(silent)));
-    let (shared, site, stream) = (exchanges.clone(), &exchanges.site, TokioIo::new(stream));
-    let service = service_fn(move |request| {
-        let (exchanges, silent) = (shared.clone(), silent.take());
-        // Boxed, so that an idle connection does not hold the state of a request.
-        Box::pin(async move {
-            drop(silent);
-            Ok::<_, Infallible>(exchanges.run(request).await)
-        })
-    });
-    let served = if is_http2 {
-        let mut builder = http2::Builder::new(LocalExecutor);
-        builder
-            .max_concurrent_streams(HTTP2_STREAMS_MAX)
-            .max_header_list_size(site.limits.head_bytes_max as u32)
-            .initial_stream_window_size(HTTP2_STREAM_WINDOW_BYTES)
-            .initial_connection_window_size(2 * HTTP2_STREAM_WINDOW_BYTES)
-            .max_send_buf_size(HTTP2_SEND_BUFFER_BYTES);
-        let connection = Box::pin(builder.serve_connection(stream, service));
-        drive(connection, &exchanges, http2::Connection::graceful_shutdown).await
-    } else {
-        let mut builder = http1::Builder::new();
-        // Some probes shut down their sending side as soon as the request is out.
-        builder.half_close(true).max_buf_size(site.limits.head_bytes_max).header_read_timeout(None);
-        // Each response announces the end. Closing an idle connection would race with its client.
-        drive(Box::pin(builder.serve_connection(stream, service)), &exchanges, |_| ()).await
+    let exchanges = Rc::new(exchanges);
+    // Boxed, so that a connection pays only for the state of its own version.
+    let served = match is_http2 {
+        true => Box::pin(http2::serve(stream, &exchanges, silent)).await.map_err(|e| e.to_string()),
+        false => Box::pin(serve_http1(stream, &exchanges, silent)).await.map_err(|e| e.to_string()),
     };
     if let Err(error) = served {
         tracing::debug!(%error, "HTTP connection failed");
@@ -161,22 +127,29 @@ async fn serve_requests<S: Service>(
     exchanges.unflushed.take();
 }
 
-/// Polls `connection`, and calls `announce_end` once the node stops.
-async fn drive<S, C: Future>(
-    mut connection: Pin<Box<C>>,
-    exchanges: &Exchanges<S>,
-    announce_end: fn(Pin<&mut C>),
-) -> C::Output {
-    let mut announce_end = Some(announce_end);
+/// While the node stops, each response announces the end. Closing an idle connection would race with
+/// its client.
+async fn serve_http1<S: Service>(
+    stream: impl AsyncRead + AsyncWrite + Unpin + 'static,
+    exchanges: &Rc<Exchanges<S>>,
+    silent: Entered,
+) -> hyper::Result<()> {
+    let (shared, silent) = (exchanges.clone(), std::cell::Cell::new(Some(silent)));
+    let service = service_fn(move |request: hyper::Request<_>| {
+        let (exchanges, silent) = (shared.clone(), silent.take());
+        // Boxed, so that an idle connection does not hold the state of a request.
+        Box::pin(async move {
+            drop(silent);
+            Ok::<_, Infallible>(exchanges.run(request.map(Incoming::Http1)).await)
+        })
+    });
+    let (mut builder, limits) = (http1::Builder::new(), &exchanges.site.limits);
+    // Some probes shut down their sending side as soon as the request is out.
+    builder.half_close(true).max_buf_size(limits.head_bytes_max).header_read_timeout(None);
+    let mut connection = pin!(builder.serve_connection(TokioIo::new(stream), service));
     poll_fn(|cx| {
-        if let Some(announce) = announce_end.take_if(|_| exchanges.site.drain.has_begun()) {
-            announce(connection.as_mut());
-        }
         let polled = connection.as_mut().poll(cx);
-        // hyper writes all it has before it returns, unless the socket is full.
-        if !exchanges.socket.is_full() {
-            exchanges.unflushed.borrow_mut().clear();
-        }
+        exchanges.note_polled();
         polled
     })
     .await

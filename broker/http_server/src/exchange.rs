@@ -9,7 +9,7 @@ use std::task::{Context, Poll, ready};
 
 use bytes::Bytes;
 use context::AcceptedRequest;
-use hyper::body::{Frame, Incoming, SizeHint};
+use hyper::body::{Frame, SizeHint};
 use hyper::header::{CONNECTION, EXPECT, HOST, HeaderMap, HeaderValue};
 use hyper::{StatusCode, Version};
 use tokio::sync::mpsc;
@@ -18,6 +18,7 @@ use tokio::time::Instant;
 use crate::activity::{Activity, Entered, Stage};
 use crate::body::Body;
 use crate::budget::Owner;
+use crate::incoming::Incoming;
 use crate::presence::watching;
 use crate::server::Site;
 use crate::service::{Peer, Request, Response, SMALL_BYTES_MAX, Service, ShortBody, Trailers};
@@ -84,6 +85,13 @@ impl<S: Service> Exchanges<S> {
             accepted,
             unflushed: self.unflushed.clone(),
         })
+    }
+
+    /// Follows each poll of the connection, which writes all it has unless the socket is full.
+    pub fn note_polled(&self) {
+        if !self.socket.is_full() {
+            self.unflushed.borrow_mut().clear();
+        }
     }
 
     /// Adds what handlers expect of every head.

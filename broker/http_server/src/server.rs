@@ -17,7 +17,7 @@ use crate::budget::Budget;
 use crate::open_connections::{OpenConnection, OpenConnections};
 use crate::service::{Service, WholeBodies};
 use crate::workers::{self, Workers};
-use crate::{Handler, Limits, connection};
+use crate::{Handler, Limits, connection, http2};
 
 /// Pause after a failed accept, which usually means that the process is out of descriptors.
 const ACCEPT_BACKOFF: Duration = Duration::from_millis(50);
@@ -34,6 +34,7 @@ pub(crate) struct Site {
     /// The TLS configuration for the next connection, or `None` for plain HTTP.
     pub tls: Tls,
     pub has_http2: bool,
+    pub grpc_age_max: Duration,
     /// Whether each piece of a body renews its connection's deadline. Only a port whose budget
     /// bounds its requests may allow that, or dripping clients could keep all connections.
     pub has_slow_bodies: bool,
@@ -52,6 +53,7 @@ impl Site {
             budget: budget.clone(),
             tls: Box::new(|| None),
             has_http2: false,
+            grpc_age_max: http2::GRPC_AGE_MAX,
             has_slow_bodies: false,
             drain: node.map(|it| it.http_drain.clone()).unwrap_or_default(),
             serves_while_stopping: false,
