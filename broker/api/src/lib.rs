@@ -14,6 +14,7 @@ mod metadata_cache;
 pub mod node_stats;
 mod pool_monitor;
 mod quota_state;
+mod reached_limits;
 mod rejections;
 mod request_context;
 mod response_memory;

@@ -17,6 +17,7 @@ use runtime::time::Instant;
 use security::{AclFilter, EntityName};
 
 use crate::handlers::access::{acls, quotas, roles, scram, tokens};
+use crate::reached_limits::ReachedLimits;
 
 const DELETE: &str = "delete those that are unused";
 const DELETE_OR_RAISE: &str = "delete those that are unused, or raise millrace.memory.bytes";
@@ -34,12 +35,18 @@ pub struct PoolMonitor {
     reported: BTreeMap<&'static str, usize>,
     /// The number of delegation tokens when their memory was counted, and that memory.
     tokens: (usize, usize),
+    reached: ReachedLimits,
 }
 
 impl PoolMonitor {
     /// A monitor that has reported nothing.
     pub fn new(node: Arc<NodeContext>) -> PoolMonitor {
-        PoolMonitor { node, reported: BTreeMap::new(), tokens: (0, 0) }
+        PoolMonitor {
+            node,
+            reported: BTreeMap::new(),
+            tokens: (0, 0),
+            reached: ReachedLimits::default(),
+        }
     }
 
     /// Whether any pool is nearly full.
@@ -50,6 +57,7 @@ impl PoolMonitor {
     /// Adjusts the pools' limits, and reports and clears the warnings.
     pub async fn check(&mut self, image: Arc<Image>) {
         self.node.pools.share_memory(&self.node.memory);
+        self.reached.check(&self.node, Instant::now());
         self.check_pools().await;
         self.check_other_limits(image).await;
     }

@@ -58,29 +58,40 @@ pub fn is_login_key(name: &str) -> bool {
         .any(|key| is_listener_security_key(key) && broker_key(key).is_some())
 }
 
+fn listener(
+    name: &str,
+    protocol: Option<SecurityProtocol>,
+    mechanism_key: &'static str,
+) -> PeerListener {
+    PeerListener {
+        name: name.to_ascii_uppercase(),
+        protocol: protocol.unwrap_or_default(),
+        mechanism_key,
+    }
+}
+
 impl BrokerValues {
     /// The protocol of a listener, if `listener.security.protocol.map` has one.
     pub fn security_protocol(&self, listener: &str) -> Option<SecurityProtocol> {
         listeners::protocols(self).ok()?.get(&listener.to_ascii_uppercase()).copied()
     }
 
-    /// One connection carries both metadata and replication. It follows the controller listener,
-    /// unless that would leave replication less protected than the inter-broker listener demands.
-    pub fn peer_listener(&self) -> PeerListener {
-        let listener = |name: &str, protocol: Option<_>, mechanism_key| PeerListener {
-            name: name.to_ascii_uppercase(),
-            protocol: protocol.unwrap_or_default(),
-            mechanism_key,
-        };
+    /// The listener that Kafka's brokers would use among themselves.
+    pub fn inter_broker_listener(&self) -> PeerListener {
         let mechanism_key = "sasl.mechanism.inter.broker.protocol";
-        let inter_broker = match self.get("inter.broker.listener.name").filter(|it| !it.is_empty())
-        {
+        match self.get("inter.broker.listener.name").filter(|it| !it.is_empty()) {
             Some(name) => listener(name, self.security_protocol(name), mechanism_key),
             None => {
                 let name = self.get("security.inter.broker.protocol").unwrap_or_default();
                 listener(name, SecurityProtocol::parse(name), mechanism_key)
             }
-        };
+        }
+    }
+
+    /// One connection carries both metadata and replication. It follows the controller listener,
+    /// unless that would leave replication less protected than the inter-broker listener demands.
+    pub fn peer_listener(&self) -> PeerListener {
+        let inter_broker = self.inter_broker_listener();
         let Some(name) = self.list("controller.listener.names").into_iter().next() else {
             return inter_broker;
         };

@@ -23,6 +23,8 @@ pub struct GatewayMetrics {
     pub consumers: AtomicU64,
     /// The bytes in use of the gateway's memory budget.
     pub memory_bytes: AtomicU64,
+    /// Requests that have waited long for that memory, or were rejected for lack of it.
+    pub memory_shortages: AtomicU64,
     /// Failed requests and records, by topic and reason. The gateway bounds the entries.
     pub rejections: Mutex<BTreeMap<(String, &'static str), u64>>,
 }

@@ -6,6 +6,7 @@ pub mod addresses;
 mod api_metrics;
 mod buckets;
 mod checked_clock;
+mod connection_rules;
 pub mod data_dir;
 mod descriptors;
 mod disk_lag;
@@ -35,6 +36,7 @@ pub use api_metrics::{ApiMetrics, ApiStats};
 pub use authentication::period;
 pub use buckets::{HistogramBuckets, HistogramCounters};
 pub use checked_clock::CheckedClock;
+pub use connection_rules::connection_rules;
 pub use data_dir::{
     DataDirError, Formation, Identity, checkpoint_path, private_dir, set_cluster_id, stream_dir,
     voter_marker_path,

@@ -71,14 +71,9 @@ impl NodeContext {
         let shards = setup.shards;
         let memory = MemoryBudget::new(&config, shards, HostMemory::detect());
         memory.fit_config(&mut config);
-        let limits = &config.limits;
-        let connections = ConnectionLimits::new(
-            limits.connections_max,
-            limits.connections_per_ip_max,
-            limits.address_overrides(),
-        );
+        let connections =
+            ConnectionLimits::with_rules(crate::connection_rules(&config, &memory, &setup));
         connections.set_shared_memory_capacity(memory.shared_memory_bytes_max());
-        setup.descriptors.inspect(|it| connections.set_descriptor_capacity(it.connections));
         Arc::new(NodeContext {
             connections,
             drives: Drives::new(config.data_dir.clone(), config.drives.cordoned.clone()),

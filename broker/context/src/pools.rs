@@ -14,6 +14,8 @@ const MIB: usize = 1 << 20;
 const WARNING_PERCENT: usize = 80;
 /// The kind of the warnings about pools. Each has its own holder and remedy.
 pub const WARNING_KIND: &str = "pool-nearly-full";
+/// The kind of the warning about a limit that is rejecting or delaying clients.
+pub const LIMIT_REACHED_KIND: &str = "limit-reached";
 /// The memory of a partition in a fetch session, with its subscription.
 pub const SESSION_PARTITION_BYTES: usize = 256;
 /// Maximum partitions in the fetch sessions of a shard; a small memory budget lowers it.

@@ -75,15 +75,17 @@ impl Problems {
         self.lock().iter().filter_map(problem).collect()
     }
 
-    /// Like [`Problems::list`], but each subject of `kind` is a problem with its own message.
-    pub fn list_with_each_of(&self, kind: &str) -> Vec<Problem> {
+    /// Like [`Problems::list`], but each subject of `kinds` is a problem with its own message.
+    pub fn list_with_each_of(&self, kinds: &[&str]) -> Vec<Problem> {
         let mut all = self.list();
-        all.retain(|it| it.kind != kind);
-        all.extend(self.lock().get(kind).into_iter().flatten().map(|(subject, message)| Problem {
-            kind: kind.to_owned(),
-            message: message.clone(),
-            affected: vec![subject.clone()],
-        }));
+        all.retain(|it| !kinds.contains(&it.kind.as_str()));
+        for (kind, subjects) in self.lock().iter().filter(|(kind, _)| kinds.contains(kind)) {
+            all.extend(subjects.iter().map(|(subject, message)| Problem {
+                kind: (*kind).to_owned(),
+                message: message.clone(),
+                affected: vec![subject.clone()],
+            }));
+        }
         all
     }
 

@@ -71,7 +71,7 @@ impl Call {
     ) -> Result<Arc<Call>> {
         Ok(Arc::new(Call {
             query: query_pairs(request.uri().query().unwrap_or_default())?,
-            memory: user.gateway.memory.admit(&user.caller, access).await?,
+            memory: user.gateway.memory.admit(&user.caller, access, &request, &upload).await?,
             user,
             request,
             upload,

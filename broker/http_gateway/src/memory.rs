@@ -2,16 +2,18 @@
 //!
 //! Bodies, batches, fetched records, unsent responses and open requests all draw on it.
 
+use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
-use context::NodeContext;
-use http_server::{Budget, Caller, Owner, Reservation};
-use rustix::process::{Resource, getrlimit};
+use context::{GatewayMetrics, NodeContext};
+use http_server::{Body, Budget, Caller, Method, Owner, Request, Reservation, Version};
 use security::Identity;
+use tokio::time::timeout;
 
 use crate::error::Result;
+use crate::otlp::grpc;
 
 const BUDGET_PERCENT: usize = 9;
 const BUDGET_BYTES_MAX: usize = 512 << 20;
@@ -20,6 +22,9 @@ const BODY_BYTES_MAX: usize = 16 << 20;
 const BODY_LIMIT_BYTES_MIN: usize = 2 << 20;
 /// Short enough to leave most of an SDK's timeout of 10 s, and longer than a client may stall.
 const WAIT_MAX: Duration = Duration::from_secs(3);
+/// An unread body of HTTP/2 takes up its connection's window. It gives up before the admitted bodies
+/// of that connection count as stalled, and its rejection stops the upload at once.
+const HTTP2_UPLOAD_WAIT_MAX: Duration = Duration::from_secs(1);
 
 /// What the buffers of all connections may take besides the budget.
 const CONNECTIONS_PERCENT: usize = 4;
@@ -27,8 +32,6 @@ const CONNECTION_BYTES: usize = 24 << 10;
 const TLS_CONNECTION_BYTES: usize = 64 << 10;
 const CONNECTIONS_MAX: usize = 16_384;
 const CONNECTIONS_MIN: usize = 32;
-/// The gateway takes at most one in this many of the process's file descriptors.
-const DESCRIPTOR_SHARE: u64 = 8;
 /// The head and the state of a request.
 const HEAD_BYTES: usize = 16 << 10;
 
@@ -54,6 +57,7 @@ pub(crate) struct Memory {
     /// What an open request has from its start. It serves a small body or event, and makes requests
     /// run out of memory before they run out of connections.
     request_bytes: usize,
+    metrics: Arc<GatewayMetrics>,
 }
 
 impl Memory {
@@ -62,10 +66,10 @@ impl Memory {
         let body_bytes_max = (node.memory.http_bodies_bytes_max(usize::MAX) / 2)
             .clamp(BODY_LIMIT_BYTES_MIN, BODY_BYTES_MAX);
         let capacity = (percent * BUDGET_PERCENT).clamp(body_bytes_max, BUDGET_BYTES_MAX);
-        let descriptors = getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX);
+        let descriptors = node.setup.descriptors.unwrap_or_default();
         let connection_bytes = if has_tls { TLS_CONNECTION_BYTES } else { CONNECTION_BYTES };
         let connections_max = (percent * CONNECTIONS_PERCENT / connection_bytes)
-            .min((descriptors / DESCRIPTOR_SHARE) as usize)
+            .min(descriptors.gateway_connections)
             .clamp(CONNECTIONS_MIN, CONNECTIONS_MAX);
         let metrics = node.metrics.gateway.clone();
         let gauge = move |bytes: usize| metrics.memory_bytes.store(bytes as u64, Relaxed);
@@ -74,6 +78,7 @@ impl Memory {
             body_bytes_max,
             connections_max,
             request_bytes: (capacity / connections_max).max(HEAD_BYTES),
+            metrics: node.metrics.gateway.clone(),
         }
     }
 
@@ -96,11 +101,48 @@ impl Memory {
         self.budget.reservation(owners)
     }
 
-    /// Waits for the turn of a new request.
-    pub async fn admit(&self, caller: &Caller, access: Access<'_>) -> Result<Arc<Reservation>> {
+    /// Waits for the turn of a new request, and for room for its body if the length is known.
+    pub async fn admit(
+        &self,
+        caller: &Caller,
+        access: Access<'_>,
+        head: &Request,
+        body: &Body,
+    ) -> Result<Arc<Reservation>> {
+        let length = match body.length() {
+            None if grpc::is_grpc(head) => body.peek().await?.map(grpc_body_length),
+            length => length,
+        };
+        let large = self.request_bytes - HEAD_BYTES + 1..=self.body_bytes_max;
+        let length = length.and_then(|it| usize::try_from(it).ok()).filter(|it| large.contains(it));
         let memory = self.reservation(caller, access);
-        memory.admit(self.request_bytes).await?;
+        match length.filter(|_| head.method() != Method::GET) {
+            Some(length) => self.admit_upload(&memory, head, length).await?,
+            None => memory.admit(self.request_bytes).await?,
+        }
         memory.grow(HEAD_BYTES)?;
         Ok(memory)
     }
+
+    async fn admit_upload(
+        &self,
+        memory: &Reservation,
+        head: &Request,
+        length: usize,
+    ) -> Result<()> {
+        let wait_max = (head.version() == Version::HTTP_2).then_some(HTTP2_UPLOAD_WAIT_MAX);
+        let mut admission = pin!(memory.admit_upload(self.request_bytes, length, wait_max));
+        loop {
+            match timeout(WAIT_MAX, admission.as_mut()).await {
+                Ok(result) => return Ok(result?),
+                Err(_) => self.metrics.memory_shortages.fetch_add(1, Relaxed),
+            };
+        }
+    }
+}
+
+/// gRPC sends no Content-Length, but a flag and a length before its message.
+fn grpc_body_length(prefix: [u8; 5]) -> u64 {
+    let [_, length @ ..] = prefix;
+    u64::from(u32::from_be_bytes(length)) + prefix.len() as u64
 }

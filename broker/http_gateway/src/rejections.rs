@@ -5,6 +5,7 @@
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
+use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
@@ -55,6 +56,9 @@ impl Rejections {
         error: &GatewayError,
     ) {
         let exists = image.is_some_and(|image| image.topic(topic).is_some());
+        if matches!(error, GatewayError::NoMemory(_)) {
+            self.metrics.memory_shortages.fetch_add(1, Relaxed);
+        }
         let reason = reason_of(error);
         let series = self.count(if exists { topic } else { "" }, reason, 1);
         if let Some(suppressed) = self.admit_line(series, self.began.elapsed()) {

@@ -9,7 +9,7 @@ use std::time::Duration;
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
-static ORIGIN: LazyLock<Instant> = LazyLock::new(Instant::now);
+pub(crate) static ORIGIN: LazyLock<Instant> = LazyLock::new(Instant::now);
 
 /// The stage of a connection's requests. Connections in earlier variants are closed first.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]

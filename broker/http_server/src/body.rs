@@ -1,5 +1,5 @@
-//! The one reader of request bodies. It reserves memory for each piece as that arrives, and delivers
-//! a body in parts or as a whole.
+//! The one reader of request bodies. It delivers a body in parts or as a whole. Unless the body was
+//! admitted by its length, it reserves memory for each piece as that arrives.
 
 use std::pin::pin;
 use std::sync::Arc;
@@ -11,6 +11,7 @@ use futures_util::future::{Either, select};
 use http_body_util::BodyExt;
 use hyper::StatusCode;
 use hyper::body::{Body as _, Incoming};
+use limiter::Progress;
 use tokio::sync::{Mutex, Notify};
 use tokio::time::{Instant, timeout, timeout_at};
 
@@ -20,6 +21,8 @@ use crate::budget::{Reservation, Shortage};
 /// How long the rest of an oversized body is discarded. Most clients read the response only after
 /// they have sent everything, and would otherwise see a reset connection instead of the error.
 const DISCARD_TIME_MAX: Duration = Duration::from_secs(1);
+/// A body that makes no progress for this long loses its memory, if other requests need that.
+const STALL_TIME_MAX: Duration = Duration::from_secs(2);
 
 /// Why a request has no body.
 #[derive(Clone, Copy, Debug, thiserror::Error)]
@@ -55,7 +58,8 @@ impl BodyError {
 pub struct Body(Arc<Shared>);
 
 struct Shared {
-    incoming: Mutex<Incoming>,
+    /// With the bytes that [`Body::peek`] has taken from it.
+    incoming: Mutex<(Incoming, Vec<u8>)>,
     length: Option<u64>,
     activity: Arc<Activity>,
     /// Set if a body may take any time, as long as it pauses for less than this.
@@ -72,7 +76,7 @@ impl Body {
     ) -> Body {
         Body(Arc::new(Shared {
             length: incoming.size_hint().exact(),
-            incoming: Mutex::new(incoming),
+            incoming: Mutex::new((incoming, Vec::new())),
             activity: activity.clone(),
             silence_max,
             has_begun: false.into(),
@@ -85,15 +89,29 @@ impl Body {
         self.0.length
     }
 
+    /// The first bytes, which a reader will still get. `None` if the body ends before them.
+    pub async fn peek<const N: usize>(&self) -> Result<Option<[u8; N]>, BodyError> {
+        let _transferring = self.0.activity.enter(Stage::Transferring);
+        let mut start = Vec::new();
+        while start.len() < N
+            && let Some(piece) = self.receive().await?
+        {
+            start.extend_from_slice(&piece);
+        }
+        let first = start.first_chunk().copied();
+        self.0.incoming.lock().await.1 = start;
+        Ok(first)
+    }
+
     /// A reader that holds up to `bytes_max` at a time, and adds them to `memory`.
     pub fn reader(&self, memory: &Arc<Reservation>, bytes_max: usize) -> BodyReader {
         BodyReader {
             body: self.clone(),
             memory: memory.clone(),
-            bytes: Vec::new(),
+            bytes: Vec::with_capacity(memory.upload_bytes()),
             free_bytes: 0,
             bytes_max,
-            began: Instant::now(),
+            progress: Progress::new(Instant::now(), 0),
             last_piece: Instant::now(),
             wait_left: memory.wait_max(),
             evicted: Arc::default(),
@@ -115,6 +133,7 @@ impl Body {
         let mut reader = BodyReader { free_bytes, ..self.reader(memory, bytes_max) };
         while reader.read(None).await? != Arrival::End {}
         reader.bytes.shrink_to_fit();
+        memory.shrink(0);
         Ok(reader.bytes.into())
     }
 
@@ -143,7 +162,11 @@ impl Body {
 
     async fn receive(&self) -> Result<Option<Bytes>, BodyError> {
         self.0.has_begun.store(true, Relaxed);
-        let frame = self.0.incoming.lock().await.frame().await.transpose();
+        let (incoming, peeked) = &mut *self.0.incoming.lock().await;
+        if !peeked.is_empty() {
+            return Ok(Some(std::mem::take(peeked).into()));
+        }
+        let frame = incoming.frame().await.transpose();
         Ok(frame.map_err(|_| BodyError::Incomplete)?.map(|it| it.into_data().unwrap_or_default()))
     }
 }
@@ -166,8 +189,8 @@ pub struct BodyReader {
     bytes: Vec<u8>,
     free_bytes: usize,
     bytes_max: usize,
-    /// When the client began to send `bytes`, less the time that it was made to wait.
-    began: Instant,
+    /// The time that the client was made to wait does not count.
+    progress: Progress<Instant>,
     last_piece: Instant,
     /// For all pieces of `bytes` together, or their waits would add up without a bound.
     wait_left: Duration,
@@ -185,7 +208,7 @@ impl BodyReader {
         let rest = self.bytes.split_off(count);
         self.memory.shrink(count);
         self.wait_left = self.memory.wait_max();
-        self.began = Instant::now();
+        self.progress = Progress::new(Instant::now(), rest.len());
         std::mem::replace(&mut self.bytes, rest).into()
     }
 
@@ -205,12 +228,12 @@ impl BodyReader {
     ) -> Result<Result<Bytes, Arrival>, BodyError> {
         let is_at_rest = until.is_some() && self.bytes.is_empty();
         if !is_at_rest && self.memory.bytes() > 0 {
-            self.memory.depend_on_client(self.began, self.bytes.len(), &self.evicted);
+            self.memory.expect_client_by(self.progress.at + STALL_TIME_MAX, &self.evicted);
         }
         let piece = self.next_piece(until).await;
         self.memory.end_dependence();
         if is_at_rest {
-            self.began = Instant::now();
+            self.progress = Progress::new(Instant::now(), 0);
         }
         piece.inspect_err(|_| self.body.abandon())
     }
@@ -248,12 +271,13 @@ impl BodyReader {
             let waiting_since = Instant::now();
             let room = timeout(self.wait_left, self.memory.await_input(counted)).await;
             room.unwrap_or(Err(shortage)).map_err(BodyError::NoMemory)?;
-            self.began += waiting_since.elapsed();
+            self.progress.at += waiting_since.elapsed();
             self.wait_left = self.wait_left.saturating_sub(waiting_since.elapsed());
         }
         // Copied, because each piece, however small, would keep a read buffer in memory.
         self.bytes.extend_from_slice(piece);
         self.last_piece = Instant::now();
+        self.progress.advance(self.last_piece, length, self.bytes.capacity());
         if self.body.0.silence_max.is_some() {
             self.body.0.activity.renew();
         }

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use context::MemoryBudget;
+use context::NodeContext;
 
 /// Bounds of one HTTP listener.
 #[derive(Clone, Copy, Debug)]
@@ -34,10 +34,13 @@ pub struct Limits {
 }
 
 impl Limits {
-    /// These limits, lowered to a node's memory budget.
-    pub(crate) fn within(self, memory: &MemoryBudget) -> Limits {
+    /// These limits, lowered to a node's budgets of memory and descriptors.
+    pub(crate) fn within(self, node: &NodeContext) -> Limits {
+        let (memory, descriptors) = (&node.memory, node.setup.descriptors.unwrap_or_default());
         Limits {
-            connections_max: memory.http_connections_max(self.connections_max),
+            connections_max: memory
+                .http_connections_max(self.connections_max)
+                .min(descriptors.http_port_connections),
             bodies_bytes_max: memory.http_bodies_bytes_max(self.bodies_bytes_max),
             ..self
         }

@@ -73,7 +73,7 @@ impl Port {
     /// # Errors
     /// If the operating system refuses the thread.
     pub fn serve(self, limits: Limits, handler: impl Handler) -> Result<(), String> {
-        let limits = limits.within(&self.broker.node().memory);
+        let limits = limits.within(self.broker.node());
         let service = WholeBodies::new(handler, &limits);
         let site = Site::new(limits, &service.budget, Some(self.broker.node()));
         self.start(site, vec![service])

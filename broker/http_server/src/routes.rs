@@ -30,7 +30,7 @@ pub fn serve_node(address: SocketAddr, node: Arc<NodeContext>) -> Result<(), Str
         )
     })?;
     let _ = node.metrics_address.set(listener.local_addr().unwrap_or(address));
-    let limits = Limits::default().within(&node.memory);
+    let limits = Limits::default().within(&node);
     let routes = Routes { metrics: MetricsPages::new(node.clone()), node: node.clone() };
     let service = WholeBodies::new(routes, &limits);
     let site = Site::new(limits, &service.budget, Some(&node));

@@ -72,12 +72,12 @@ fn a_low_open_file_limit_is_budgeted_and_logged() {
     sh.args(["-c", "ulimit -n 1024 && exec \"$@\"", "sh", env!("CARGO_BIN_EXE_millrace")]);
     sh.args(["dev", "--port", "0", "--shards", "1", "--data"]).arg(data.path());
     let (node, log) = Node::run_listening(sh);
-    log.wait_for("leaves room for 448 of max.connections=10000 connections");
+    log.wait_for("leaves room for 352 of max.connections=10000 connections");
     let mut held: Vec<_> = (0..1_024).map_while(|_| Connection::open(&node.address).ok()).collect();
     let rejected = held.len();
-    assert!((440..=448).contains(&rejected), "{rejected}");
-    log.wait_for("the limit of open files leaves room for 448 connections");
-    held.truncate(400);
+    assert!((344..=352).contains(&rejected), "{rejected}");
+    log.wait_for("the limit of open files leaves room for 352 connections");
+    held.truncate(304);
     eventually("there is room again", || Connection::open(&node.address).ok());
     // Files can be created and read while these connections are open.
     create(&node, "t", 20, &[]);

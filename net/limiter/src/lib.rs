@@ -4,12 +4,14 @@
 //! A caller passes the time as the duration since any fixed origin.
 #![forbid(unsafe_code)]
 
+mod admission;
 mod holder;
 mod log_limiter;
 mod pool;
 mod senders;
 mod token_bucket;
 
+pub use admission::{ADMISSION_WAIT_MAX, Progress, Ticket, WaitQueue, room_to_admit};
 pub use holder::{Holder, Requester, name_pattern};
 pub use log_limiter::LogLimiter;
 pub use pool::{Holding, Pool, room_for};

@@ -24,7 +24,8 @@ use crate::{
     authenticator::Authenticator,
     connection::Connection,
     connection_info::{ConnectionInfo, Entrance},
-    connection_limits::{Admission, ConnectionLimits, Rejection},
+    connection_limits::{Admission, ConnectionLimits},
+    connection_rules::{Applicant, CONNECTION_BYTES, Origin, Rejection, TLS_CONNECTION_BYTES},
     login_gate::LoginGate,
     moving_connection::MovingConnection,
     request_queue::RequestSlots,
@@ -107,7 +108,10 @@ where
     ) {
         // A dual-stack socket reports an IPv4 client as a mapped IPv6 address; use the IPv4 form.
         let peer = SocketAddr::new(peer.ip().to_canonical(), peer.port());
-        let admission = match self.limits.admit(peer.ip()) {
+        let tls = self.authenticator.as_ref().and_then(|it| it.tls());
+        let bytes = if tls.is_some() { TLS_CONNECTION_BYTES } else { CONNECTION_BYTES };
+        let applicant = Applicant { address: peer.ip(), bytes, origin: self.origin(&stream, peer) };
+        let admission = match self.limits.admit(applicant) {
             Ok(admission) => admission,
             Err(rejection) => return self.reject(&rejection, peer),
         };
@@ -122,7 +126,7 @@ where
         }
         let _ = stream.set_buffer_sizes(options.send_buffer_bytes, options.receive_buffer_bytes);
         let mut transport = Stream::plain(stream);
-        if let Some(config) = self.authenticator.as_ref().and_then(|it| it.tls())
+        if let Some(config) = tls
             && let Err(error) = transport.accept_tls(config, received.split().freeze())
         {
             return error!(listener = %self.name, "cannot start a TLS session: {error}");
@@ -143,6 +147,16 @@ where
         connection.gate.resume(moving.session_expiry);
         let serve = connection.serve(moving.received);
         spawn(Class::Latency, Box::pin(serve)).detach();
+    }
+
+    fn origin(&self, stream: &TcpStream, peer: SocketAddr) -> Origin {
+        let protected = self.shard.options.protected_listener.as_deref();
+        if self.entrance == Entrance::PeerPort || protected == Some(&*self.name) {
+            return Origin::ProtectedListener;
+        }
+        let is_local = peer.ip() == LOCAL_PEER.ip()
+            || stream.local_addr().is_ok_and(|it| it.ip().to_canonical() == peer.ip());
+        if is_local { Origin::SameHost } else { Origin::Remote }
     }
 
     fn register(
@@ -168,7 +182,7 @@ where
     fn reject(&self, rejection: &Rejection, peer: SocketAddr) {
         let counters = &self.shard.counters;
         match rejection {
-            Rejection::Node { .. } | Rejection::Descriptors { .. } => {
+            Rejection::Node { .. } | Rejection::Descriptors { .. } | Rejection::Memory { .. } => {
                 counters.refused_by_node_limit.add(1)
             }
             Rejection::Address { .. } => counters.refused_by_address_limit.add(1),

@@ -1,112 +1,85 @@
-//! A shard's memory budget for requests.
+//! A shard's memory budget for requests, under the admission rule of `limiter`.
 //!
-//! Every byte read from a socket is charged until its request completes or releases it, and so is
-//! the spare capacity of a buffer that grows towards a large frame. While the budget is used up,
-//! connections stop reading: the kernel's socket buffers fill and clients wait.
+//! A large frame reserves its length, and keeps that until its request starts. One frame at a time
+//! may overdraw the budget, so that a frame of any length gets its turn. The overdraft does not
+//! count against other frames while it arrives. Small frames need no reservation, so heartbeats
+//! always get through.
 //!
-//! Three rules keep the shard from blocking:
-//! - Partial frames may use three quarters of the budget, so complete requests always find room.
-//! - One connection at a time may overdraw to complete its partial frame, so frames cannot
-//!   deadlock. If that connection stalls, the sweeper soon closes it (`deadlines`).
-//! - A connection that holds almost nothing can always make small reads, so heartbeats and metadata
-//!   requests get through, and a disconnect is noticed.
-//!
-//! Invariants: at most one connection overdraws, and none starts to while complete requests hold
-//! `bytes_max`; so `used <= 2 * bytes_max + one frame + 2 * SMALL_BYTES_MAX per connection`. Owned
+//! Invariants: no waiting frame could be admitted. Frames are admitted up to `1.5 * bytes_max`,
+//! counting running requests, and reads are small once other input takes `0.5 * bytes_max`. Owned
 //! by one shard. Source: Kafka's `queued.max.request.bytes` and its `MemoryPool`.
 
 use std::{
     cell::{Cell, RefCell},
     collections::BTreeMap,
+    net::IpAddr,
     rc::Rc,
     sync::Arc,
-    task::{Context, Poll, Waker},
+    time::Duration,
 };
 
-use crate::{connection_info::ConnectionId, counters::Counters};
+use limiter::{ADMISSION_WAIT_MAX, Ticket, WaitQueue, room_to_admit};
 
-/// While the budget is used up, a connection that holds less than this may read this much at a
-/// time.
+use crate::{
+    close_reason::CloseReason, connection_info::ConnectionId, counters::Counters,
+    deadlines::ConnectionDeadlines,
+};
+
+/// A frame up to this size needs no reservation. Also the size of a read while memory is short.
 pub const SMALL_BYTES_MAX: usize = 8 << 10;
+/// The default `request.timeout.ms` of Kafka's clients.
+const CLIENT_TIMEOUT: Duration = Duration::from_secs(30);
+/// Shorter waits are the ordinary back pressure on fast producers.
+const REPORTED_WAIT_MIN: Duration = Duration::from_secs(1);
+
+/// A large frame that has a reservation or waits for one.
+#[derive(Clone, Copy, Debug)]
+pub struct Claim {
+    pub connection: ConnectionId,
+    pub sender: IpAddr,
+    pub bytes: usize,
+}
+
+/// A connection that waits for a reservation.
+#[derive(Debug)]
+pub struct Waiter {
+    pub claim: Claim,
+    pub is_admitted: Cell<bool>,
+    pub deadlines: Rc<ConnectionDeadlines>,
+}
 
 /// Bytes of requests in the memory of one shard.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub struct ByteBudget {
     bytes_max: usize,
-    /// The bytes held by complete requests.
-    in_requests: Cell<usize>,
     /// Its `request_bytes` gauge holds the bytes in use.
-    counters: Arc<Counters>,
-    overdrawing: Cell<Option<ConnectionId>>,
-    /// Waiting connections by id. Ids increase, so the oldest connection is first.
-    waiting: RefCell<BTreeMap<ConnectionId, Waiter>>,
-}
-
-#[derive(Debug)]
-struct Waiter {
-    waker: Waker,
-    want: Want,
-}
-
-/// The purpose for which a connection needs memory.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Want {
-    /// To read the start of a new frame.
-    Fresh,
-    /// To reserve this many more bytes for a partial frame.
-    Growth(usize),
+    pub counters: Arc<Counters>,
+    /// The bytes held by running requests.
+    in_requests: Cell<usize>,
+    /// The sum of all reservations, with the overdraft.
+    reserved: Cell<usize>,
+    by_sender: RefCell<BTreeMap<IpAddr, usize>>,
+    overdraft: Cell<Option<Claim>>,
+    waiting: RefCell<WaitQueue<Rc<Waiter>>>,
+    /// No waiter fits into less room. It saves a search whenever a small request ends.
+    awaited_room_min: Cell<usize>,
 }
 
 impl ByteBudget {
     pub fn new(bytes_max: usize, counters: Arc<Counters>) -> ByteBudget {
-        ByteBudget {
-            bytes_max,
-            in_requests: Cell::new(0),
-            counters,
-            overdrawing: Cell::new(None),
-            waiting: RefCell::default(),
-        }
+        ByteBudget { bytes_max, counters, ..ByteBudget::default() }
     }
 
-    /// Bytes charged now.
-    pub fn used(&self) -> usize {
-        self.counters.request_bytes.get() as usize
-    }
-
-    fn charge(&self, bytes: usize) {
-        self.counters.request_bytes.add(bytes);
-    }
-
-    /// Releases bytes and wakes a connection that can now read.
-    fn release(&self, bytes: usize) {
-        self.counters.request_bytes.subtract(bytes);
-        self.wake_admitted();
-    }
-
-    /// True while connections read in small pieces only.
+    /// True while each connection runs only one request at a time.
     pub fn is_used_up(&self) -> bool {
-        !self.has_room(Want::Fresh)
+        self.in_requests.get() >= self.bytes_max || self.room() == 0
     }
 
-    fn poll_admit(&self, id: ConnectionId, want: Want, cx: &Context<'_>) -> Poll<()> {
-        let grows = want != Want::Fresh;
-        if !self.has_room(want) && self.may_overdraw(want) {
-            self.overdrawing.set(Some(id));
-        }
-        if self.has_room(want) || (grows && self.overdrawing.get() == Some(id)) {
-            self.stop_waiting(id);
-            return Poll::Ready(());
-        }
-        let waiter = Waiter { waker: cx.waker().clone(), want };
-        self.waiting.borrow_mut().insert(id, waiter);
-        Poll::Pending
-    }
-
-    fn end_overdraft(&self, id: ConnectionId) {
-        if self.overdrawing.get() == Some(id) {
-            self.overdrawing.set(None);
-            self.wake_first(|want| self.may_overdraw(want));
-        }
+    /// Whether a read that begins a frame is to be a small one.
+    pub fn limits_read_size(&self) -> bool {
+        let admitted = self.reserved.get() + self.in_requests.get();
+        self.is_used_up()
+            || self.counters.request_bytes.get() as usize >= admitted + self.bytes_max / 2
     }
 
     /// True while connections wait for memory.
@@ -114,307 +87,121 @@ impl ByteBudget {
         !self.waiting.borrow().is_empty()
     }
 
-    fn has_room(&self, want: Want) -> bool {
-        match want {
-            Want::Fresh => self.used() < self.bytes_max,
-            Want::Growth(bytes) => self.used() + bytes <= self.bytes_max / 4 * 3,
-        }
-    }
-
-    /// Only partial frames may overdraw: unlike complete requests, they never free memory by
-    /// themselves.
-    fn may_overdraw(&self, want: Want) -> bool {
-        want != Want::Fresh
-            && self.overdrawing.get().is_none()
-            && self.in_requests.get() < self.bytes_max
-    }
-
-    /// Waiters are woken one at a time, and each wakes the next once admitted. This avoids waking
-    /// all connections for memory that the first one takes.
-    fn stop_waiting(&self, id: ConnectionId) {
-        if self.waiting.borrow_mut().remove(&id).is_some() {
-            self.wake_admitted();
-        }
-    }
-
-    fn wake_admitted(&self) {
-        self.wake_first(|want| self.has_room(want) || self.may_overdraw(want));
-    }
-
-    fn wake_first(&self, which: impl Fn(Want) -> bool) {
-        let waiting = self.waiting.borrow();
-        if let Some(waiter) = waiting.values().find(|waiter| which(waiter.want)) {
-            waiter.waker.wake_by_ref();
-        }
-    }
-}
-
-/// One connection's share of its shard's budget; released on drop.
-#[derive(Debug)]
-pub struct Account {
-    budget: Rc<ByteBudget>,
-    id: ConnectionId,
-    held: Cell<usize>,
-    /// The bytes held by its requests in progress.
-    in_requests: Cell<usize>,
-}
-
-impl Account {
-    pub fn new(budget: &Rc<ByteBudget>, id: ConnectionId) -> Rc<Account> {
-        let budget = Rc::clone(budget);
-        Rc::new(Account { budget, id, held: Cell::new(0), in_requests: Cell::new(0) })
-    }
-
-    /// Charges bytes that are already in memory. Never fails, because `poll_admit` came first.
-    pub fn charge(&self, bytes: usize) {
-        self.held.set(self.held.get() + bytes);
-        self.budget.charge(bytes);
-    }
-
-    /// Releases bytes and wakes a connection that waits for them.
-    pub fn release(&self, bytes: usize) {
-        if bytes > 0 {
-            self.held.set(self.held.get() - bytes);
-            self.budget.release(bytes);
-        }
-    }
-
-    /// Transfers the already charged bytes of a complete request to a permit for its handler.
-    pub fn issue_permit(self: &Rc<Self>, bytes: usize) -> MemoryPermit {
+    pub fn add_request_bytes(&self, bytes: usize) {
         self.in_requests.set(self.in_requests.get() + bytes);
-        self.budget.in_requests.set(self.budget.in_requests.get() + bytes);
-        MemoryPermit { account: Rc::clone(self), bytes }
     }
 
-    /// Bytes charged and not released.
-    pub fn held(&self) -> usize {
-        self.held.get()
+    pub fn remove_request_bytes(&self, bytes: usize) {
+        self.in_requests.set(self.in_requests.get() - bytes);
+        self.admit_waiters();
     }
 
-    /// Ready when the connection may take memory for `want`.
-    pub fn poll_admit(&self, want: Want, cx: &Context<'_>) -> Poll<()> {
-        if want == Want::Fresh && self.held.get() < SMALL_BYTES_MAX {
-            self.budget.stop_waiting(self.id);
-            return Poll::Ready(());
+    /// Reserves the memory of `claim`, if that needs no wait.
+    pub fn try_reserve(&self, claim: Claim) -> bool {
+        if self.room_needed(claim) > self.room() {
+            if !self.may_overdraw() {
+                return false;
+            }
+            self.overdraft.set(Some(claim));
         }
-        self.budget.poll_admit(self.id, want, cx)
+        self.reserved.set(self.reserved.get() + claim.bytes);
+        *self.by_sender.borrow_mut().entry(claim.sender).or_default() += claim.bytes;
+        true
     }
 
-    /// Whether the next read from the socket is to be a small one.
-    pub fn limits_read_size(&self) -> bool {
-        self.budget.is_used_up()
-    }
-
-    /// The partial frame is complete, so another connection may overdraw.
-    pub fn end_overdraft(&self) {
-        self.budget.end_overdraft(self.id);
-    }
-
-    /// Called when reading ends. Releases the overdraft and all bytes except those of requests in
-    /// progress, and leaves the wait queue, where it would swallow wake-ups meant for later
-    /// waiters.
-    pub fn stop_reading(&self) {
-        self.budget.stop_waiting(self.id);
-        self.release(self.held.get() - self.in_requests.get());
-        self.budget.end_overdraft(self.id);
-    }
-}
-
-impl Drop for Account {
-    fn drop(&mut self) {
-        self.stop_reading();
-    }
-}
-
-/// The memory of a request in progress; returned to the shard's budget on drop.
-#[derive(Debug)]
-pub struct MemoryPermit {
-    account: Rc<Account>,
-    bytes: usize,
-}
-
-impl MemoryPermit {
-    /// Charges `bytes` that the request takes beyond its frame. Other requests then wait for them,
-    /// so this is only for a request that completes without their help.
-    pub fn grow(&mut self, bytes: usize) {
-        let (account, budget) = (&self.account, &self.account.budget);
-        account.charge(bytes);
-        account.in_requests.set(account.in_requests.get() + bytes);
-        budget.in_requests.set(budget.in_requests.get() + bytes);
-        self.bytes += bytes;
-    }
-
-    /// Releases all but `bytes`, for a request that continues without its body.
-    pub fn shrink(&mut self, bytes: usize) {
-        let MemoryPermit { account, bytes: held } = self;
-        let returned = held.saturating_sub(bytes);
-        *held -= returned;
-        account.in_requests.set(account.in_requests.get() - returned);
-        let budget = &account.budget;
-        budget.in_requests.set(budget.in_requests.get() - returned);
-        account.release(returned);
-    }
-}
-
-impl Drop for MemoryPermit {
-    fn drop(&mut self) {
-        self.shrink(0);
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use std::{
-        sync::{
-            Arc,
-            atomic::{AtomicUsize, Ordering},
-        },
-        task::Wake,
-    };
-
-    use super::*;
-
-    #[derive(Default)]
-    struct Woken(AtomicUsize);
-
-    impl Wake for Woken {
-        fn wake(self: Arc<Self>) {
-            self.0.fetch_add(1, Ordering::Relaxed);
+    /// The connection's frame has arrived, so another one may overdraw.
+    pub fn end_overdraft(&self, connection: ConnectionId) {
+        if self.overdraft.get().is_some_and(|it| it.connection == connection) {
+            self.overdraft.set(None);
+            self.admit_waiters();
         }
     }
 
-    /// A connection that holds this much is not exempt from the budget.
-    const K: usize = SMALL_BYTES_MAX;
-
-    fn accounts(bytes_max: usize) -> [Rc<Account>; 3] {
-        let budget = Rc::new(ByteBudget::new(bytes_max, Arc::default()));
-        [1, 2, 3].map(|id| Account::new(&budget, ConnectionId(id)))
+    pub fn end_reservation(&self, claim: Claim) {
+        self.reserved.set(self.reserved.get() - claim.bytes);
+        match self.reserved_by(claim.sender) - claim.bytes {
+            0 => self.by_sender.borrow_mut().remove(&claim.sender),
+            left => self.by_sender.borrow_mut().insert(claim.sender, left),
+        };
+        self.awaited_room_min.set(0);
+        self.end_overdraft(claim.connection);
+        self.admit_waiters();
     }
 
-    fn admits(account: &Account, want: Want, woken: &Arc<Woken>) -> bool {
-        let waker = Waker::from(Arc::clone(woken));
-        account.poll_admit(want, &Context::from_waker(&waker)).is_ready()
+    /// Queues a claim for which [`ByteBudget::try_reserve`] has just failed.
+    pub fn begin_wait(&self, waiter: Rc<Waiter>, now: Duration) -> Ticket {
+        self.awaited_room_min.set(self.awaited_room_min.get().min(self.room_needed(waiter.claim)));
+        self.waiting.borrow_mut().push(now, waiter.claim.connection.0, waiter)
     }
 
-    #[test]
-    fn reads_wait_while_the_budget_is_used_up_and_a_release_wakes_waiters_one_by_one() {
-        let [holder, first, second] = accounts(100 * K);
-        let [first_woken, second_woken]: [Arc<Woken>; 2] = Default::default();
-        let wakes = |woken: &Woken| woken.0.load(Ordering::Relaxed);
-        first.charge(K);
-        second.charge(K);
-        assert!(admits(&first, Want::Fresh, &Arc::default()));
-        holder.charge(98 * K);
-        assert!(!admits(&first, Want::Fresh, &first_woken));
-        assert!(!admits(&second, Want::Fresh, &second_woken));
-        holder.release(1);
-        assert_eq!((wakes(&first_woken), wakes(&second_woken)), (1, 0));
-        assert!(admits(&first, Want::Fresh, &first_woken));
-        assert_eq!(wakes(&second_woken), 1);
+    pub fn cancel_wait(&self, ticket: Ticket) {
+        self.waiting.borrow_mut().remove(ticket);
     }
 
-    #[test]
-    fn partial_frames_leave_a_quarter_for_complete_requests() {
-        let [first, second, third] = accounts(100 * K);
-        third.charge(K);
-        assert!(admits(&first, Want::Growth(74 * K), &Arc::default()));
-        first.charge(74 * K);
-        assert!(admits(&second, Want::Growth(1), &Arc::default()), "overdraws");
-        assert!(!admits(&third, Want::Growth(1), &Arc::default()));
-        assert!(admits(&third, Want::Fresh, &Arc::default()));
+    /// Ages the waiting frames, and closes the connections whose clients must have given up.
+    pub fn sweep(&self, now: Duration, frame_timeout: Duration) {
+        let mut waiting = self.waiting.borrow_mut();
+        waiting.age(now, frame_timeout.max(CLIENT_TIMEOUT));
+        for (ticket, waiter) in waiting.oldest_first() {
+            let waited = now.saturating_sub(ticket.since);
+            self.counters.request_memory_shortages.add(usize::from(waited >= REPORTED_WAIT_MIN));
+            if waited < frame_timeout.max(ADMISSION_WAIT_MAX) {
+                break;
+            }
+            waiter.deadlines.close(CloseReason::PartialFrame { waited });
+        }
     }
 
-    #[test]
-    fn connections_with_partial_frames_overdraw_one_at_a_time() {
-        let [holder, first, second] = accounts(100);
-        let woken = Arc::<Woken>::default();
-        holder.charge(100);
-        assert!(admits(&first, Want::Growth(50), &Arc::default()));
-        first.charge(50);
-        assert!(admits(&first, Want::Growth(50), &Arc::default()), "as often as its frame needs");
-        assert!(!admits(&second, Want::Growth(50), &woken));
-        first.end_overdraft();
-        assert_eq!(woken.0.load(Ordering::Relaxed), 1);
-        assert!(admits(&second, Want::Growth(50), &woken));
+    fn room(&self) -> usize {
+        let counted = self.reserved.get() - self.overdraft.get().map_or(0, |it| it.bytes);
+        (self.bytes_max + self.bytes_max / 2).saturating_sub(counted + self.in_requests.get())
     }
 
-    #[test]
-    fn a_connection_that_holds_almost_nothing_can_always_read() {
-        let [holder, small, _] = accounts(100);
-        assert!(!small.limits_read_size());
-        holder.charge(200 * K);
-        assert!(small.limits_read_size());
-        assert!(admits(&small, Want::Fresh, &Arc::default()));
-        small.charge(K);
-        assert!(!admits(&small, Want::Fresh, &Arc::default()));
-        let mut request = small.issue_permit(K);
-        request.shrink(K - 1);
-        assert!(admits(&small, Want::Fresh, &Arc::default()));
+    fn reserved_by(&self, sender: IpAddr) -> usize {
+        self.by_sender.borrow().get(&sender).copied().unwrap_or(0)
     }
 
-    #[test]
-    fn a_connection_exempt_from_the_budget_does_not_swallow_wakeups() {
-        let [holder, first, second] = accounts(100 * K);
-        let woken = Arc::<Woken>::default();
-        first.charge(K);
-        holder.charge(99 * K);
-        assert!(admits(&holder, Want::Growth(1), &Arc::default()), "overdraws");
-        assert!(!admits(&first, Want::Fresh, &Arc::default()));
-        assert!(!admits(&second, Want::Growth(1), &woken));
-        first.release(K);
-        assert!(admits(&first, Want::Fresh, &Arc::default()));
-        holder.release(99 * K);
-        assert_eq!(woken.0.load(Ordering::Relaxed), 1);
+    fn room_needed(&self, claim: Claim) -> usize {
+        let overdraft = self.overdraft.get().filter(|it| it.sender == claim.sender);
+        let counted = self.reserved_by(claim.sender) - overdraft.map_or(0, |it| it.bytes);
+        room_to_admit(claim.bytes, counted)
     }
 
-    #[test]
-    fn no_connection_overdraws_while_complete_requests_fill_the_budget() {
-        let [holder, waiting, _] = accounts(100);
-        let woken = Arc::<Woken>::default();
-        holder.charge(200);
-        let [first, mut second] = [holder.issue_permit(100), holder.issue_permit(100)];
-        assert!(!admits(&waiting, Want::Growth(1), &woken));
-        drop(first);
-        assert!(!admits(&waiting, Want::Growth(1), &woken));
-        assert_eq!(woken.0.load(Ordering::Relaxed), 0);
-        second.shrink(99);
-        assert_eq!(woken.0.load(Ordering::Relaxed), 1);
-        assert!(admits(&waiting, Want::Growth(1), &woken));
-        drop(second);
-        assert_eq!(holder.held(), 0);
+    fn may_overdraw(&self) -> bool {
+        self.overdraft.get().is_none() && self.in_requests.get() < self.bytes_max
     }
 
-    #[test]
-    fn a_connection_that_stops_reading_keeps_its_request_memory_and_swallows_no_wakeups() {
-        let [first, second, third] = accounts(100 * K);
-        let woken = Arc::<Woken>::default();
-        first.charge(150 * K);
-        second.charge(K);
-        third.charge(K);
-        assert!(admits(&first, Want::Growth(1), &Arc::default()), "overdraws");
-        assert!(!admits(&second, Want::Fresh, &Arc::default()));
-        assert!(!admits(&third, Want::Fresh, &woken));
-        let _request = first.issue_permit(60 * K);
-        second.stop_reading();
-        first.stop_reading();
-        assert_eq!(first.held(), 60 * K);
-        assert_eq!(woken.0.load(Ordering::Relaxed), 1);
-        assert!(admits(&third, Want::Growth(50 * K), &Arc::default()), "overdraws next");
+    /// Reserves on the waiters' behalf, so that no newcomer takes the memory before they run.
+    fn admit_waiters(&self) {
+        while self.is_exhausted()
+            && let Some(ticket) = self.next_that_fits().or_else(|| self.next_to_overdraw())
+        {
+            let waiter = self.waiting.borrow_mut().remove(ticket).expect("it was just found");
+            assert!(self.try_reserve(waiter.claim), "no room for the chosen {:?}", waiter.claim);
+            waiter.is_admitted.set(true);
+            waiter.deadlines.wake();
+        }
     }
 
-    #[test]
-    fn a_closed_connection_releases_its_bytes_its_queue_position_and_its_overdraft() {
-        let [first, second, third] = accounts(100);
-        first.charge(150);
-        assert!(admits(&first, Want::Growth(1), &Arc::default()));
-        assert!(!admits(&second, Want::Growth(1), &Arc::default()));
-        let budget = Rc::clone(&first.budget);
-        assert!(budget.is_exhausted());
-        drop(second);
-        third.charge(100);
-        drop(first);
-        assert!(!budget.is_exhausted());
-        assert_eq!(budget.used(), 100);
-        assert!(admits(&third, Want::Growth(1), &Arc::default()));
+    fn next_that_fits(&self) -> Option<Ticket> {
+        let (room, mut needed_min) = (self.room(), usize::MAX);
+        if room < self.awaited_room_min.get() {
+            return None;
+        }
+        for (ticket, waiter) in self.waiting.borrow().in_serving_order() {
+            needed_min = needed_min.min(self.room_needed(waiter.claim));
+            if needed_min <= room {
+                return Some(*ticket);
+            }
+        }
+        self.awaited_room_min.set(needed_min);
+        None
+    }
+
+    /// The oldest frame of the senders that hold least.
+    fn next_to_overdraw(&self) -> Option<Ticket> {
+        let waiting = self.may_overdraw().then(|| self.waiting.borrow())?;
+        let next = waiting.oldest_first().min_by_key(|(_, it)| self.reserved_by(it.claim.sender));
+        next.map(|(ticket, _)| *ticket)
     }
 }

@@ -29,7 +29,7 @@ use tracing::{debug, warn};
 use transport::Stream;
 
 use crate::{
-    byte_budget::Account,
+    account::Account,
     close_reason::CloseReason,
     connection_info::ConnectionInfo,
     connection_limits::Admission,
@@ -77,7 +77,7 @@ where
         let slots = Rc::clone(&self.slots);
         let in_flight_max = self.shard.options.in_flight_max;
         let session = Session {
-            account: Account::new(&self.shard.budget, self.info.id),
+            account: Account::new(&self.shard.budget, self.info.id, self.info.peer.ip()),
             connection: self,
             requests: RefCell::new(RequestQueue::new(slots, in_flight_max)),
             request_waker: RefCell::default(),
@@ -197,7 +197,7 @@ where
         if Mutant::MoveDropsReceivedBytes.is_on() {
             received.clear();
         }
-        drop(account);
+        account.stop_reading();
         shard.leave(info.id);
         match transport.detach() {
             Ok(transport) => {

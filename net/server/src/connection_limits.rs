@@ -20,21 +20,10 @@ use std::{
 
 use limiter::{Holding, Pool, Requester};
 
-use crate::connection_info::ConnectionId;
-
-/// Why a new connection was closed at once.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum Rejection {
-    #[error("the node has max.connections = {limit} connections")]
-    Node { limit: usize },
-    #[error(
-        "the limit of open files leaves room for {room} connections; raise LimitNOFILE or \
-         `ulimit -n`"
-    )]
-    Descriptors { room: usize },
-    #[error("{address} has max.connections.per.ip = {limit} connections")]
-    Address { address: IpAddr, limit: usize },
-}
+use crate::{
+    connection_info::ConnectionId,
+    connection_rules::{Applicant, Census, ConnectionRules, Rejection},
+};
 
 /// Why a connection gets no shared memory.
 #[derive(Debug, thiserror::Error)]
@@ -66,16 +55,13 @@ pub struct ConnectionLimits {
 
 #[derive(Debug)]
 struct State {
-    per_node_max: usize,
-    /// The number of connections that the process has descriptors for.
-    room: usize,
-    per_address_max: usize,
-    overrides: BTreeMap<IpAddr, usize>,
-    total: usize,
+    rules: ConnectionRules,
+    open: Census,
+    /// The latest rejection by each limit, until health takes it.
+    rejections: BTreeMap<&'static str, Rejection>,
     shared: SharedMemoryPools,
     /// The number of connections ever admitted, which is the id of the next.
     admitted: u64,
-    by_address: BTreeMap<IpAddr, usize>,
 }
 
 impl ConnectionLimits {
@@ -91,38 +77,33 @@ impl ConnectionLimits {
         per_address_max: usize,
         overrides: impl IntoIterator<Item = (IpAddr, usize)>,
     ) -> Arc<ConnectionLimits> {
-        let state = State {
+        Self::with_rules(ConnectionRules {
             per_node_max,
-            room: usize::MAX,
+            descriptors_max: usize::MAX,
+            bytes_max: usize::MAX,
             per_address_max,
-            overrides: canonical(overrides),
-            total: 0,
+            crowded_per_address_max: usize::MAX,
+            overrides: overrides.into_iter().collect(),
+        })
+    }
+
+    pub fn with_rules(rules: ConnectionRules) -> Arc<ConnectionLimits> {
+        let state = State {
+            rules: canonical(rules),
+            open: Census::default(),
+            rejections: BTreeMap::new(),
             shared: SharedMemoryPools {
                 connections: Pool::of_items(Self::SHARED_MEMORY_MAX),
                 bytes: Pool::of_items(usize::MAX),
             },
             admitted: 0,
-            by_address: BTreeMap::new(),
         };
         Arc::new(ConnectionLimits { state: Mutex::new(state) })
     }
 
     /// Changes the limits, from the next connection on.
-    pub fn set(
-        &self,
-        per_node_max: usize,
-        per_address_max: usize,
-        overrides: impl IntoIterator<Item = (IpAddr, usize)>,
-    ) {
-        let mut state = self.lock();
-        state.per_node_max = per_node_max;
-        state.per_address_max = per_address_max;
-        state.overrides = canonical(overrides);
-    }
-
-    /// Caps connections at the number that there are descriptors for, whatever the other limits.
-    pub fn set_descriptor_capacity(&self, room: usize) {
-        self.lock().room = room;
+    pub fn set(&self, rules: ConnectionRules) {
+        self.lock().rules = canonical(rules);
     }
 
     /// Limits the memory that is shared with clients, before the first connects.
@@ -135,38 +116,46 @@ impl ConnectionLimits {
         Self::new(Self::PER_NODE_MAX, Self::PER_ADDRESS_MAX, [])
     }
 
-    /// Counts a connection from `address` until the returned value is dropped.
-    pub fn admit(self: &Arc<Self>, address: IpAddr) -> Result<Admission, Rejection> {
-        let address = address.to_canonical();
+    /// Counts a connection until the returned value is dropped.
+    pub(crate) fn admit(self: &Arc<Self>, new: Applicant) -> Result<Admission, Rejection> {
+        let (address, bytes) = (new.address.to_canonical(), new.bytes);
         let mut state = self.lock();
-        let limit = state.overrides.get(&address).copied().unwrap_or(state.per_address_max);
-        if state.total >= state.per_node_max {
-            return Err(Rejection::Node { limit: state.per_node_max });
-        }
-        if state.total >= state.room {
-            return Err(Rejection::Descriptors { room: state.room });
-        }
-        if state.by_address.get(&address).copied().unwrap_or(0) >= limit {
-            return Err(Rejection::Address { address, limit });
-        }
-        state.total += 1;
-        *state.by_address.entry(address).or_insert(0) += 1;
+        let State { rules, open, rejections, .. } = &mut *state;
+        let checked = rules.check(open, Applicant { address, ..new });
+        let is_operator = checked.inspect_err(|it| _ = rejections.insert(it.limit_name(), *it))?;
+        open.total += 1;
+        open.bytes += bytes;
+        open.of_operator += usize::from(is_operator);
+        *open.by_address.entry(address).or_insert(0) += 1;
         let id = ConnectionId(state.admitted);
         state.admitted += 1;
         drop(state);
         let (shared, was_declined) = Default::default();
-        Ok(Admission { limits: Arc::clone(self), address, id, shared, was_declined })
+        Ok(Admission {
+            limits: Arc::clone(self),
+            address,
+            bytes,
+            is_operator,
+            id,
+            shared,
+            was_declined,
+        })
     }
 
     /// How many connections the node has.
     pub fn open(&self) -> usize {
-        self.lock().total
+        self.lock().open.total
     }
 
     /// The number of connections, and its limit.
     pub fn usage(&self) -> (usize, usize) {
         let state = self.lock();
-        (state.total, state.per_node_max.min(state.room))
+        (state.open.total, state.rules.capacity(&state.open))
+    }
+
+    /// The latest rejection by each limit since the previous call.
+    pub fn take_rejections(&self) -> Vec<Rejection> {
+        std::mem::take(&mut self.lock().rejections).into_values().collect()
     }
 
     pub fn shared_memory(&self) -> SharedMemoryPools {
@@ -175,7 +164,7 @@ impl ConnectionLimits {
 
     /// The number of connections of each address.
     pub fn by_address(&self) -> BTreeMap<IpAddr, usize> {
-        self.lock().by_address.clone()
+        self.lock().open.by_address.clone()
     }
 
     /// The counts are plain numbers that no panic can leave half changed.
@@ -184,8 +173,9 @@ impl ConnectionLimits {
     }
 }
 
-fn canonical(overrides: impl IntoIterator<Item = (IpAddr, usize)>) -> BTreeMap<IpAddr, usize> {
-    overrides.into_iter().map(|(ip, max)| (ip.to_canonical(), max)).collect()
+fn canonical(rules: ConnectionRules) -> ConnectionRules {
+    let overrides = rules.overrides.iter().map(|(ip, max)| (ip.to_canonical(), *max)).collect();
+    ConnectionRules { overrides, ..rules }
 }
 
 /// One counted connection.
@@ -193,6 +183,8 @@ fn canonical(overrides: impl IntoIterator<Item = (IpAddr, usize)>) -> BTreeMap<I
 pub struct Admission {
     limits: Arc<ConnectionLimits>,
     address: IpAddr,
+    bytes: usize,
+    is_operator: bool,
     id: ConnectionId,
     shared: RefCell<Option<[Holding; 2]>>,
     was_declined: Cell<bool>,
@@ -236,12 +228,14 @@ impl Admission {
 
 impl Drop for Admission {
     fn drop(&mut self) {
-        let mut state = self.limits.lock();
-        state.total -= 1;
-        if let Some(count) = state.by_address.get_mut(&self.address) {
+        let open = &mut self.limits.lock().open;
+        open.total -= 1;
+        open.bytes -= self.bytes;
+        open.of_operator -= usize::from(self.is_operator);
+        if let Some(count) = open.by_address.get_mut(&self.address) {
             *count -= 1;
             if *count == 0 {
-                state.by_address.remove(&self.address);
+                open.by_address.remove(&self.address);
             }
         }
     }
@@ -250,76 +244,133 @@ impl Drop for Admission {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::connection_rules::{
+        CONNECTION_BYTES, OPERATOR_CONNECTIONS, Origin, TLS_CONNECTION_BYTES,
+    };
 
     fn ip(last: u8) -> IpAddr {
         IpAddr::from([10, 0, 0, last])
     }
 
+    fn client(last: u8) -> Applicant {
+        Applicant { address: ip(last), bytes: CONNECTION_BYTES, origin: Origin::Remote }
+    }
+
+    fn change(limits: &ConnectionLimits, change: impl FnOnce(&mut ConnectionRules)) {
+        let mut rules = limits.lock().rules.clone();
+        change(&mut rules);
+        limits.set(rules);
+    }
+
+    fn fill(limits: &Arc<ConnectionLimits>, new: Applicant) -> Vec<Admission> {
+        std::iter::from_fn(|| limits.admit(new).ok()).collect()
+    }
+
+    #[test]
+    fn only_connections_with_tls_are_charged_for_it() {
+        let (limits, bytes) = (ConnectionLimits::with_defaults(), 10 * TLS_CONNECTION_BYTES);
+        change(&limits, |it| it.bytes_max = bytes);
+        let secured = fill(&limits, Applicant { bytes: TLS_CONNECTION_BYTES, ..client(1) });
+        assert_eq!(limits.usage(), (10, 10));
+        drop(secured);
+        assert_eq!(fill(&limits, client(1)).len(), 120);
+        assert_eq!(limits.take_rejections(), [Rejection::Memory { bytes }]);
+        assert_eq!(limits.take_rejections(), []);
+    }
+
+    #[test]
+    fn clients_behind_one_address_may_fill_nine_tenths_of_the_node() {
+        let limits = ConnectionLimits::new(100, usize::MAX, []);
+        change(&limits, |it| it.crowded_per_address_max = 6);
+        let held = [1, 2, 3].map(|last| fill(&limits, client(last)));
+        assert_eq!(held.map(|it| it.len()), [90, 6, 4]);
+    }
+
+    #[test]
+    fn a_full_node_has_a_few_connections_for_its_operator() {
+        let limits = ConnectionLimits::new(100, usize::MAX, [(ip(3), 0)]);
+        let _held = fill(&limits, client(1));
+        let room =
+            |origin| [1, 2, 3].map(|it| fill(&limits, Applicant { origin, ..client(it) }).len());
+        assert_eq!(room(Origin::Remote), [0; 3]);
+        assert_eq!(room(Origin::SameHost), [0, OPERATOR_CONNECTIONS, 0]);
+        assert_eq!(
+            room(Origin::ProtectedListener),
+            [OPERATOR_CONNECTIONS, OPERATOR_CONNECTIONS, 0]
+        );
+    }
+
     #[test]
     fn an_address_at_its_limit_is_rejected_until_one_of_its_connections_closes() {
         let limits = ConnectionLimits::new(10, 2, []);
-        let first = limits.admit(ip(1)).expect("first");
-        let _second = limits.admit(ip(1)).expect("second");
+        let first = limits.admit(client(1)).expect("first");
+        let _second = limits.admit(client(1)).expect("second");
         let rejection = Rejection::Address { address: ip(1), limit: 2 };
-        assert_eq!(limits.admit(ip(1)).expect_err("third"), rejection);
-        limits.admit(ip(2)).expect("another address has its own count");
+        assert_eq!(limits.admit(client(1)).expect_err("third"), rejection);
+        limits.admit(client(2)).expect("another address has its own count");
         drop(first);
-        limits.admit(ip(1)).expect("the address is below its limit again");
+        limits.admit(client(1)).expect("the address is below its limit again");
     }
 
     #[test]
     fn a_node_at_its_limit_rejects_every_address() {
         let limits = ConnectionLimits::new(2, 2, []);
-        let _places = [limits.admit(ip(1)), limits.admit(ip(2))].map(|p| p.expect("admitted"));
-        assert_eq!(limits.admit(ip(3)).expect_err("full"), Rejection::Node { limit: 2 });
+        let _places =
+            [limits.admit(client(1)), limits.admit(client(2))].map(|p| p.expect("admitted"));
+        assert_eq!(limits.admit(client(3)).expect_err("full"), Rejection::Node { limit: 2 });
         assert_eq!(limits.open(), 2);
     }
 
     #[test]
     fn an_override_replaces_the_limit_of_its_address_alone() {
         let limits = ConnectionLimits::new(10, 1, [(ip(1), 0), (ip(2), 2)]);
-        assert!(limits.admit(ip(1)).is_err());
-        let _places = [limits.admit(ip(2)), limits.admit(ip(2))].map(|p| p.expect("admitted"));
-        assert!(limits.admit(ip(2)).is_err());
+        assert!(limits.admit(client(1)).is_err());
+        let _places =
+            [limits.admit(client(2)), limits.admit(client(2))].map(|p| p.expect("admitted"));
+        assert!(limits.admit(client(2)).is_err());
     }
 
     #[test]
     fn changed_limits_apply_to_new_connections_and_close_none() {
         let limits = ConnectionLimits::new(10, 1, []);
-        let _first = limits.admit(ip(1)).expect("first");
-        limits.set(10, 2, [(ip(2), 0)]);
-        let _second = limits.admit(ip(1)).expect("the limit is higher now");
-        assert!(limits.admit(ip(2)).is_err());
-        limits.set(1, 9, []);
-        assert_eq!(limits.admit(ip(1)).expect_err("full"), Rejection::Node { limit: 1 });
+        let _first = limits.admit(client(1)).expect("first");
+        change(&limits, |it| (it.per_address_max, it.overrides) = (2, [(ip(2), 0)].into()));
+        let _second = limits.admit(client(1)).expect("the limit is higher now");
+        assert!(limits.admit(client(2)).is_err());
+        change(&limits, |it| it.per_node_max = 1);
+        assert_eq!(limits.admit(client(1)).expect_err("full"), Rejection::Node { limit: 1 });
         assert_eq!(limits.open(), 2);
     }
 
     #[test]
     fn the_descriptor_capacity_caps_every_limit() {
         let limits = ConnectionLimits::new(10, 10, []);
-        limits.set_descriptor_capacity(1);
-        let _place = limits.admit(ip(1)).expect("first");
+        change(&limits, |it| it.descriptors_max = 1);
+        let _place = limits.admit(client(1)).expect("first");
         let rejection = Rejection::Descriptors { room: 1 };
-        assert_eq!(limits.admit(ip(1)).expect_err("second"), rejection);
-        limits.set(20, 20, []);
-        assert_eq!(limits.admit(ip(2)).expect_err("still"), rejection);
+        assert_eq!(limits.admit(client(1)).expect_err("second"), rejection);
+        change(&limits, |it| it.per_node_max = 20);
+        assert_eq!(limits.admit(client(2)).expect_err("still"), rejection);
     }
 
     #[test]
     fn an_ipv4_address_counts_as_one_also_when_it_is_mapped_into_ipv6() {
         let limits = ConnectionLimits::new(10, 1, []);
-        let _place = limits.admit(ip(1)).expect("first");
-        assert!(limits.admit("::ffff:10.0.0.1".parse().expect("address")).is_err());
+        let _place = limits.admit(client(1)).expect("first");
+        assert!(
+            limits
+                .admit(Applicant { address: "::ffff:10.0.0.1".parse().unwrap(), ..client(1) })
+                .is_err()
+        );
     }
 
     #[test]
     fn addresses_without_connections_take_no_memory() {
         let limits = ConnectionLimits::with_defaults();
         for last in 0..=255 {
-            drop(limits.admit(ip(last)));
+            drop(limits.admit(client(last)));
         }
-        assert!(limits.lock().by_address.is_empty());
+        assert!(limits.lock().open.by_address.is_empty());
     }
 
     #[test]
@@ -327,7 +378,7 @@ mod tests {
         let limits = ConnectionLimits::with_defaults();
         limits.set_shared_memory_capacity(3_200);
         let connect = |uid| {
-            let admission = limits.admit(ip(1)).unwrap();
+            let admission = limits.admit(client(1)).unwrap();
             admission.reserve_memory(Some(uid), |_| Some(100)).ok().map(|_| admission)
         };
         let held: Vec<_> = std::iter::from_fn(|| connect(7)).collect();

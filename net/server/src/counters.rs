@@ -46,6 +46,10 @@ pub struct Counters {
     pub mutes: Count,
     /// Successful logins by certificate or SASL, including re-authentications.
     pub authentications: Count,
+    /// Rises while requests wait long for memory. For health, which only compares its values.
+    pub request_memory_shortages: Count,
+    /// Likewise, for slow readers that are closed to free the memory of their responses.
+    pub response_memory_shortages: Count,
     closed: [Count; CloseReason::KINDS],
     /// Gauge: open connections.
     pub connections: Count,

@@ -9,16 +9,10 @@ use std::{
     time::Duration,
 };
 
+use limiter::Progress;
 use runtime::time::Instant;
 
 use crate::{close_reason::CloseReason, options::Options};
-
-/// Progress that earns a partial frame one more second.
-const FRAME_BYTES_PER_SECOND_MIN: usize = 64 << 10;
-
-/// The same while other connections wait for memory. Otherwise a client could send a burst, then
-/// trickle bytes, and hold the reserved memory for minutes.
-const CONTENDED_FRAME_BYTES_PER_SECOND_MIN: usize = 1 << 20;
 
 /// A stall that harms other connections is tolerated for 1/N of the partial frame timeout. This
 /// applies to a partial frame while others wait for memory, and to responses that pin shared
@@ -32,9 +26,8 @@ pub struct ConnectionDeadlines {
     pub active: Cell<Instant>,
     /// When a write last completed, or the first unsent response was queued.
     last_write: Cell<Instant>,
-    /// When the partial frame's first byte arrived, and how many bytes have arrived. `None` if
-    /// there is no partial frame, or while the shard itself has paused reading.
-    pub partial_frame: Cell<Option<(Instant, usize)>>,
+    /// `None` if there is no partial frame, or while the shard itself has paused reading.
+    pub partial_frame: Cell<Option<Progress<Instant>>>,
     /// The deadline of the login in progress.
     pub login: Cell<Option<Instant>>,
     /// Requests in progress.
@@ -62,6 +55,14 @@ impl ConnectionDeadlines {
             close_reason: RefCell::default(),
             waker: RefCell::default(),
         }
+    }
+
+    /// Records that the partial frame has `received` of the `capacity` of its buffer.
+    pub fn record_partial_frame(&self, received: usize, capacity: usize) {
+        let begin = || Progress::new(Instant::now(), received);
+        let mut progress = self.partial_frame.get().unwrap_or_else(begin);
+        progress.advance(self.active.get(), received, capacity);
+        self.partial_frame.set(Some(progress));
     }
 
     /// Records progress in sending responses.
@@ -118,11 +119,12 @@ impl ConnectionDeadlines {
             return Some(CloseReason::LoginTimeout);
         }
         let waited = now.saturating_duration_since(self.active.get());
-        if let Some((begun, bytes)) = self.partial_frame.get() {
-            let since_begun = now.saturating_duration_since(begun);
-            let stalls = pressure.requests && waited >= timeouts.stall_timeout();
-            if stalls || since_begun >= timeouts.frame(bytes, pressure) {
-                return Some(CloseReason::PartialFrame { waited: since_begun });
+        if let Some(progress) = self.partial_frame.get() {
+            let waited = now.saturating_duration_since(progress.at);
+            let timeout =
+                if pressure.requests { timeouts.stall_timeout() } else { timeouts.partial_frame };
+            if waited >= timeout {
+                return Some(CloseReason::PartialFrame { waited });
             }
         }
         if self.unsent.get() > 0 {
@@ -164,15 +166,6 @@ impl Timeouts {
         self.partial_frame / STALL_DIVISOR
     }
 
-    /// The time allowed for a frame of which `bytes` have arrived.
-    fn frame(&self, bytes: usize, pressure: Pressure) -> Duration {
-        let (least, bytes_per_second) = match pressure.requests {
-            true => (self.stall_timeout(), CONTENDED_FRAME_BYTES_PER_SECOND_MIN),
-            false => (self.partial_frame, FRAME_BYTES_PER_SECOND_MIN),
-        };
-        least + Duration::from_secs((bytes / bytes_per_second) as u64)
-    }
-
     /// The time between sweeps: short relative to the shortest timeout, but never a busy loop.
     pub fn sweep_interval(&self) -> Duration {
         let shortest = self.partial_frame.min(self.idle);
@@ -195,47 +188,29 @@ mod tests {
         Instant::from_nanos(seconds * 1_000_000_000)
     }
 
-    #[test]
-    fn a_partial_frame_times_out_although_bytes_trickle_in() {
+    /// The second in which a frame of 1 MB is closed, if half of it arrives at once.
+    fn closed_at(bytes_per_second: usize, is_contended: bool) -> Option<u64> {
         let deadlines = deadlines();
-        deadlines.partial_frame.set(Some((at(10), 100)));
-        deadlines.active.set(at(39));
-        assert!(deadlines.overdue(at(39), &TIMEOUTS, Pressure::default()).is_none());
-        let reason = deadlines.overdue(at(40), &TIMEOUTS, Pressure::default());
-        assert!(matches!(reason, Some(CloseReason::PartialFrame { .. })), "{reason:?}");
+        let pressure = Pressure { requests: is_contended, ..Pressure::default() };
+        deadlines.partial_frame.set(Some(Progress::new(at(0), 0)));
+        (0..100).find(|second| {
+            deadlines.active.set(at(*second));
+            deadlines
+                .record_partial_frame(500_000 + bytes_per_second * *second as usize, 1_000_000);
+            deadlines.overdue(at(*second), &TIMEOUTS, pressure).is_some()
+        })
     }
 
     #[test]
-    fn a_large_frame_that_makes_progress_gets_more_time() {
-        let deadlines = deadlines();
-        deadlines.partial_frame.set(Some((at(0), 20 * FRAME_BYTES_PER_SECOND_MIN)));
-        deadlines.active.set(at(49));
-        assert!(deadlines.overdue(at(49), &TIMEOUTS, Pressure::default()).is_none());
-        assert!(deadlines.overdue(at(50), &TIMEOUTS, Pressure::default()).is_some());
+    fn a_frame_that_stalls_or_trickles_times_out_and_sooner_when_others_wait_for_memory() {
+        for rate in [0, 100] {
+            assert_eq!([closed_at(rate, false), closed_at(rate, true)], [Some(30), Some(4)]);
+        }
     }
 
     #[test]
-    fn a_stalled_partial_frame_times_out_sooner_when_others_wait_for_memory() {
-        let deadlines = deadlines();
-        let pressure = Pressure { requests: true, ..Pressure::default() };
-        deadlines.partial_frame.set(Some((at(0), 1 << 30)));
-        deadlines.active.set(at(100));
-        assert!(deadlines.overdue(at(103), &TIMEOUTS, pressure).is_none());
-        assert!(deadlines.overdue(at(104), &TIMEOUTS, Pressure::default()).is_none());
-        assert!(deadlines.overdue(at(104), &TIMEOUTS, pressure).is_some());
-    }
-
-    #[test]
-    fn a_trickling_partial_frame_times_out_sooner_when_others_wait_for_memory() {
-        let deadlines = deadlines();
-        let pressure = Pressure { requests: true, ..Pressure::default() };
-        deadlines.partial_frame.set(Some((at(0), 13 << 20)));
-        deadlines.active.set(at(16));
-        assert!(deadlines.overdue(at(16), &TIMEOUTS, pressure).is_none());
-        deadlines.active.set(at(17));
-        assert!(deadlines.overdue(at(17), &TIMEOUTS, Pressure::default()).is_none());
-        let reason = deadlines.overdue(at(17), &TIMEOUTS, pressure);
-        assert!(matches!(reason, Some(CloseReason::PartialFrame { .. })), "{reason:?}");
+    fn a_slow_frame_that_keeps_moving_is_not_closed_although_others_wait_for_memory() {
+        assert_eq!(closed_at(5_000, true), None);
     }
 
     #[test]

@@ -1,8 +1,8 @@
 //! Splits a byte stream into Kafka frames. Sans-I/O: bytes in, frames or an error out.
 //!
 //! A frame is a big-endian `i32` length followed by that many bytes. The splitter never reserves
-//! memory: it only reports how many bytes the first frame needs, and the caller decides how fast a
-//! buffer may grow towards that (see `read_buffer`). A length that is negative or above the maximum
+//! memory: it only reports how many bytes the first frame needs, and the caller decides when the
+//! frame gets its buffer (see `read_buffer`). A length that is negative or above the maximum
 //! cannot be skipped, so every error closes the connection.
 //!
 //! A first length above the maximum usually means that the client speaks another protocol. An HTTP

@@ -8,7 +8,8 @@ use std::{net::SocketAddr, rc::Rc, sync::Arc, time::Duration};
 use bytes::Bytes;
 
 use crate::{
-    byte_budget::{Account, ByteBudget, MemoryPermit},
+    account::{Account, MemoryPermit},
+    byte_budget::ByteBudget,
     connection_info::{ConnectionId, ConnectionInfo, Entrance},
     service::{Outcome, Reply},
 };
@@ -19,7 +20,7 @@ const IN_PROCESS: ConnectionId = ConnectionId(u64::MAX);
 /// The connection and the empty permit of one request that a client at `peer` caused.
 pub fn connection(listener: &str, peer: SocketAddr) -> (Rc<ConnectionInfo>, MemoryPermit) {
     let budget = Rc::new(ByteBudget::new(usize::MAX / 8, Arc::default()));
-    let permit = Account::new(&budget, IN_PROCESS).issue_permit(0);
+    let permit = Account::new(&budget, IN_PROCESS, peer.ip()).issue_permit(0);
     (ConnectionInfo::new(IN_PROCESS, listener.into(), peer, None, Entrance::InProcess), permit)
 }
 

@@ -12,6 +12,7 @@
 
 mod accept_rate;
 mod acceptor;
+mod account;
 mod activity;
 mod authenticator;
 mod byte_budget;
@@ -19,6 +20,7 @@ mod close_reason;
 mod connection;
 mod connection_info;
 mod connection_limits;
+mod connection_rules;
 mod counters;
 mod deadlines;
 mod frame;
@@ -42,12 +44,15 @@ mod shard_affinity;
 mod shard_state;
 mod write_batch;
 
+pub use account::MemoryPermit;
 pub use activity::{Activity, RecentError, Traffic};
 pub use authenticator::{Authenticator, LoginLimits};
-pub use byte_budget::MemoryPermit;
 pub use close_reason::CloseReason;
 pub use connection_info::{ConnectionId, ConnectionInfo, Entrance};
-pub use connection_limits::{ConnectionLimits, Rejection, SharedMemoryPools};
+pub use connection_limits::{ConnectionLimits, SharedMemoryPools};
+pub use connection_rules::{
+    CONNECTION_BYTES, ConnectionRules, OPERATOR_CONNECTIONS, Rejection, TLS_CONNECTION_BYTES,
+};
 pub use counters::{Count, Counters};
 pub use frame::{FrameError, FrameSplitter};
 pub use identity::Identity;

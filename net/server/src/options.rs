@@ -23,8 +23,8 @@ pub struct Options {
     /// Whether responses are copied out of shared buffers as soon as a write has to wait, instead
     /// of when the client has stalled for seconds.
     pub detaches_early: bool,
-    /// A frame must be complete within this time plus one second for each 64 KiB received, or
-    /// sooner if other connections wait for memory (`deadlines`).
+    /// A partial frame must make progress within this time, or sooner if other connections wait for
+    /// memory (`deadlines`).
     pub partial_frame_timeout: Duration,
     /// A connection without any traffic is closed (`connections.max.idle.ms`).
     pub idle_timeout: Duration,
@@ -41,6 +41,8 @@ pub struct Options {
     /// The listen backlog (`socket.listen.backlog.size`). Kafka's default of 50 loses connections
     /// in a reconnect storm, which the accept rate spreads over seconds.
     pub backlog: i32,
+    /// The listener whose clients may use the operator's connections (`inter.broker.listener.name`).
+    pub protected_listener: Option<String>,
 }
 
 impl Default for Options {
@@ -61,6 +63,7 @@ impl Default for Options {
             receive_buffer_bytes: None,
             low_latency: false,
             backlog: 1024,
+            protected_listener: None,
         }
     }
 }

@@ -1,12 +1,11 @@
 //! Buffers a connection's input until it forms complete frames.
 //!
 //! A connection without a partial frame owns no memory: it reads into a chunk that all connections
-//! of the shard share, and keeps the part that it filled. Requests are slices of that part. Any
-//! bytes after the last complete frame are copied into the connection's own buffer, which grows
-//! with the bytes received and not with the length that the client declared.
+//! of the shard share, and keeps the part that it filled. Requests are slices of that part. The
+//! start of an incomplete frame is copied into a buffer of that frame's length, and the rest is read
+//! straight into that buffer.
 //!
-//! Invariants: a buffer's capacity is at most `GROWTH` times the bytes present when it was taken
-//! plus `GROWTH_FLOOR`, or the length of a frame that this connection has completed before;
+//! Invariants: the connection's own buffer holds one frame, and at most the length of the next;
 //! everything here is charged to the account of its connection.
 
 use std::{
@@ -19,7 +18,8 @@ use std::{
 use bytes::BytesMut;
 
 use crate::{
-    byte_budget::{Account, SMALL_BYTES_MAX, Want},
+    account::Account,
+    byte_budget::SMALL_BYTES_MAX,
     frame::{FrameError, FrameSplitter, LENGTH_BYTES},
 };
 
@@ -36,10 +36,6 @@ const POOL_LENGTH_MAX: usize = 32;
 const POOL_BYTES_MAX: usize = 8 << 20;
 /// A reused buffer is charged at the size that was asked for, so it may not be much larger.
 const REUSED_RATIO_MAX: usize = 4;
-const GROWTH: usize = 8;
-const GROWTH_FLOOR: usize = 512;
-/// The most that a connection may reserve at once because it has completed a frame of that size.
-const REMEMBERED_FRAME_MAX: usize = POOLED_BYTES_MAX;
 
 /// Read memory of one shard. `runtime::buffer_pool` cannot serve here: it shares a buffer only once
 /// it is complete, whereas requests are split off these while the socket still fills the rest.
@@ -104,9 +100,11 @@ impl ReadPool {
                 buffer.try_reclaim(capacity) && buffer.capacity() <= REUSED_RATIO_MAX * capacity
             };
             if let Some(place) = retired.buffers.iter_mut().position(free) {
-                let (buffer, size) =
+                let (mut buffer, size) =
                     retired.buffers.remove(place).expect("the index was just found");
                 retired.bytes -= size;
+                // What is read beyond the frame would have to be copied.
+                drop(buffer.split_off(capacity));
                 return buffer;
             }
         }
@@ -140,7 +138,7 @@ pub struct ReadBuffer {
     own_capacity: usize,
     /// The bytes of the connection's own buffer that are charged but not filled.
     slack: usize,
-    longest_frame: usize,
+    has_sent_large_frame: bool,
 }
 
 impl ReadBuffer {
@@ -169,42 +167,53 @@ impl ReadBuffer {
 
     /// Takes the next whole frame, whose bytes plus length field stay charged to the account until
     /// the caller releases them.
-    pub fn split(&mut self, splitter: &FrameSplitter) -> Result<Option<BytesMut>, FrameError> {
-        let frame = splitter.split(&mut self.data)?;
-        if let Some(frame) = &frame {
-            self.longest_frame = self.longest_frame.max(frame.len() + LENGTH_BYTES);
+    pub fn split(
+        &mut self,
+        splitter: &FrameSplitter,
+        pool: &ReadPool,
+        account: &Account,
+    ) -> Result<Option<BytesMut>, FrameError> {
+        let Some(frame) = splitter.split(&mut self.data)? else { return Ok(None) };
+        self.has_sent_large_frame |= frame.len() > SMALL_BYTES_MAX;
+        if self.own_capacity > 0 {
+            let next_length = BytesMut::from(&self.data[..]);
+            self.release(pool, account);
+            self.data = next_length;
         }
-        Ok(frame)
+        Ok(Some(frame))
     }
 
-    /// The memory that must be admitted before the next read, after `split` found no complete
-    /// frame; `None` if enough is already charged.
-    pub fn want(&self, splitter: &FrameSplitter) -> Result<Option<Want>, FrameError> {
-        let present = self.data.len();
-        if present == 0 {
-            return Ok(Some(Want::Fresh));
-        }
-        let wanted = splitter.wanted(&self.data)?;
-        let is_enough = wanted <= present + self.slack;
-        let is_worthwhile = self.slack >= present.min(READ_BYTES_MIN);
-        if self.slack > 0 && (is_enough || is_worthwhile) {
+    /// The capacity of the buffer that the partial frame needs before the next read, if any.
+    pub fn wanted_capacity(&self, splitter: &FrameSplitter) -> Result<Option<usize>, FrameError> {
+        if self.data.is_empty() || self.slack > 0 {
             return Ok(None);
         }
-        let remembered = self.longest_frame.min(REMEMBERED_FRAME_MAX);
-        let allowed = (present * GROWTH + GROWTH_FLOOR).max(remembered);
-        let capacity = wanted.max(POOLED_BYTES_MIN).min(allowed);
-        Ok(Some(Want::Growth(capacity - present)))
+        let length = splitter.wanted(&self.data)?;
+        Ok(Some(if self.data.len() < SMALL_BYTES_MAX && !self.has_sent_large_frame {
+            // A stranger's length alone reserves nothing.
+            length.min(SMALL_BYTES_MAX)
+        } else if length >= CHUNK_BYTES {
+            // The next frame is probably large too. With its length known, it bypasses the chunk.
+            length + LENGTH_BYTES
+        } else {
+            length
+        }))
     }
 
-    /// Moves the data into the connection's own buffer, with room for `growth` more bytes.
-    pub fn grow(&mut self, growth: usize, pool: &ReadPool, account: &Account) {
-        let present = self.data.len();
-        let mut buffer = pool.take(present + growth);
+    /// Moves the partial frame into a buffer of its own.
+    pub fn allocate(&mut self, capacity: usize, pool: &ReadPool, account: &Account) {
+        let mut buffer = pool.take(capacity);
         buffer.extend_from_slice(&self.data);
-        mem::swap(&mut self.data, &mut buffer);
-        pool.retire(buffer, mem::replace(&mut self.own_capacity, present + growth));
-        account.charge(growth);
-        account.release(mem::replace(&mut self.slack, growth));
+        (self.own_capacity, self.slack) = (capacity, capacity - buffer.len());
+        self.data = buffer;
+        account.charge(self.slack);
+    }
+
+    /// Keeps a short start of a frame from pinning the shared chunk during a wait.
+    pub fn unpin_chunk(&mut self) {
+        if self.data.len() < CHUNK_BYTES / 2 {
+            self.data = BytesMut::from(&self.data[..]);
+        }
     }
 
     /// Releases the memory of an empty buffer.
@@ -222,7 +231,7 @@ impl ReadBuffer {
         read: impl FnOnce(&mut BytesMut) -> Poll<io::Result<usize>>,
     ) -> Poll<io::Result<usize>> {
         if self.own_capacity == 0 {
-            assert!(self.data.is_empty(), "grow comes before poll_fill");
+            assert!(self.data.is_empty(), "allocate comes before poll_fill");
             self.data = ready!(match account.limits_read_size() {
                 true => ReadPool::poll_read_small(read),
                 false => pool.poll_read_chunk(read),
@@ -231,9 +240,7 @@ impl ReadBuffer {
             return Poll::Ready(Ok(self.data.len()));
         }
         let count = ready!(read(&mut self.data))?;
-        let filled_slack = count.min(self.slack);
-        self.slack -= filled_slack;
-        account.charge(count - filled_slack);
+        self.slack = self.slack.checked_sub(count).expect("a read stays within the buffer");
         Poll::Ready(Ok(count))
     }
 
@@ -262,7 +269,11 @@ mod tests {
     const SPLITTER_MAX: usize = 100 << 20;
 
     fn account() -> Rc<Account> {
-        Account::new(&Rc::new(ByteBudget::new(1 << 30, Arc::default())), ConnectionId(1))
+        Account::new(
+            &Rc::new(ByteBudget::new(1 << 30, Arc::default())),
+            ConnectionId(1),
+            [10, 0, 0, 1].into(),
+        )
     }
 
     struct Stream<'a> {
@@ -299,7 +310,7 @@ mod tests {
     }
 
     #[test]
-    fn an_outgrown_buffer_is_empty_when_reused() {
+    fn a_buffer_is_empty_when_reused() {
         let account = account();
         let splitter = FrameSplitter::new(SPLITTER_MAX);
         let (pool, mut buffer) = (ReadPool::default(), ReadBuffer::default());
@@ -309,7 +320,7 @@ mod tests {
         let mut seen = Vec::new();
         loop {
             // Each frame is dropped before the next one reuses its memory.
-            while let Some(frame) = buffer.split(&splitter).expect("good frames") {
+            while let Some(frame) = buffer.split(&splitter, &pool, &account).expect("good frames") {
                 account.release(frame.len() + LENGTH_BYTES);
                 assert!(frame.iter().all(|&b| b == frame.len() as u8));
                 seen.push(frame.len());
@@ -331,8 +342,8 @@ mod tests {
         account: &Account,
     ) {
         buffer.release_if_empty(pool, account);
-        if let Some(Want::Growth(growth)) = buffer.want(splitter).expect("good frames") {
-            buffer.grow(growth, pool, account);
+        if let Some(capacity) = buffer.wanted_capacity(splitter).expect("good frames") {
+            buffer.allocate(capacity, pool, account);
         }
     }
 
@@ -359,15 +370,13 @@ mod tests {
         let mut stream = Stream { bytes, per_read };
         let mut frames = Vec::new();
         loop {
-            while let Some(frame) = buffer.split(&splitter).expect("good frames") {
+            while let Some(frame) = buffer.split(&splitter, &pool, account).expect("good frames") {
                 account.release(frame.len() + LENGTH_BYTES);
                 frames.push(frame);
             }
-            let before = account.held();
             make_room(&mut buffer, &splitter, &pool, account);
-            let (held, present) = (account.held(), buffer.partial_bytes());
-            let allowed = (present * GROWTH + GROWTH_FLOOR).max(buffer.longest_frame);
-            assert!(held <= allowed.max(before), "{held} bytes held for {present} present");
+            let length = splitter.wanted(&buffer.data).expect("good frames");
+            assert!(account.held() <= length + LENGTH_BYTES, "{} for {length}", account.held());
             if fill(&mut buffer, &pool, account, &mut stream) == 0 {
                 buffer.clear(&pool, account);
                 return frames;
@@ -393,10 +402,28 @@ mod tests {
     }
 
     #[test]
-    fn a_declared_length_reserves_no_more_than_eight_times_what_arrived() {
-        let account = account();
-        let declared = (90i32 << 20).to_be_bytes();
-        assert!(frames(&[&declared[..], &[0; 6000]].concat(), 1, &account).is_empty());
+    fn a_declared_length_alone_gets_only_a_small_buffer() {
+        let buffer = ReadBuffer::holding((90i32 << 20).to_be_bytes()[..].into(), &account());
+        let wanted = buffer.wanted_capacity(&FrameSplitter::new(SPLITTER_MAX));
+        assert_eq!(wanted, Ok(Some(SMALL_BYTES_MAX)));
+    }
+
+    #[test]
+    fn consecutive_large_frames_take_one_read_each_into_one_reused_buffer() {
+        let (pool, account) = (ReadPool::default(), account());
+        let (splitter, mut buffer) = (FrameSplitter::new(SPLITTER_MAX), ReadBuffer::default());
+        let lengths = [2_000_000, 1_500_000, 1_900_000];
+        let bytes = lengths.map(|length| frame(length, 1)).concat();
+        let mut stream = Stream { bytes: &bytes, per_read: usize::MAX };
+        fill(&mut buffer, &pool, &account, &mut stream);
+        let places = lengths.map(|_| {
+            make_room(&mut buffer, &splitter, &pool, &account);
+            fill(&mut buffer, &pool, &account, &mut stream);
+            let frame = buffer.split(&splitter, &pool, &account).unwrap().expect("whole");
+            assert!(buffer.partial_bytes() <= LENGTH_BYTES);
+            frame.as_ptr()
+        });
+        assert_eq!(places, [places[0]; 3]);
     }
 
     #[test]
@@ -410,7 +437,7 @@ mod tests {
             make_room(&mut buffer, &splitter, &pool, &account);
             fill(&mut buffer, &pool, &account, &mut stream);
         }
-        let frame = buffer.split(&splitter).expect("good frames").expect("whole");
+        let frame = buffer.split(&splitter, &pool, &account).expect("good frames").expect("whole");
         account.release(frame.len() + LENGTH_BYTES);
         make_room(&mut buffer, &splitter, &pool, &account);
         assert_eq!((buffer.own_capacity, buffer.data.capacity(), account.held()), (0, 0, 0));

@@ -89,11 +89,6 @@ impl<F: Future<Output = Reply>> RequestQueue<F> {
         self.requests.is_empty() || (overlaps && self.requests.len() < self.in_flight_max)
     }
 
-    /// Whether a barrier is in progress, so that no request may start until it completes.
-    pub fn is_barred(&self) -> bool {
-        !self.requests.is_empty() && self.pipelining == Pipelining::Barrier
-    }
-
     /// Polls a new request for the first time and queues it.
     pub fn start(&mut self, request: F, pipelining: Pipelining, cx: &mut Context<'_>) {
         assert!(self.may_start(pipelining), "{} requests in progress", self.requests.len());

@@ -1,8 +1,7 @@
 //! The reading half of a connection: receives frames and starts their requests in order.
 //!
-//! Reading pauses while requests wait to start, the byte budget is used up, too many responses are
-//! unsent, the connection is muted, or it waits to move to another shard. A large request after a
-//! barrier is read only in part.
+//! Reading pauses while requests wait to start, a large frame waits for memory, too many responses
+//! are unsent, the connection is muted, or it waits to move to another shard.
 //!
 //! Invariant: unless `Session::holds_frame` is set, every received byte that is not part of a
 //! started request is in the read buffer, so the future may be dropped for a move.
@@ -25,7 +24,7 @@ use runtime::{
 use tracing::warn;
 
 use crate::{
-    byte_budget::{SMALL_BYTES_MAX, Want},
+    byte_budget::SMALL_BYTES_MAX,
     close_reason::CloseReason,
     connection::{Connection, Session},
     connection_info::ConnectionInfo,
@@ -80,12 +79,16 @@ where
         let received = deadlines.active.get();
         let mut started = 0;
         loop {
-            if info.destination().is_some() && buffer.partial_bytes() > 0 {
+            if info.destination().is_some()
+                && buffer.partial_bytes() > 0
+                && !self.account.has_reservation()
+            {
                 Box::pin(self.wait_for_move()).await;
             }
-            let Some(frame) = buffer.split(&gate.splitter())? else { break };
+            let Some(frame) = buffer.split(&gate.splitter(), &shard.pool, &self.account)? else {
+                break;
+            };
             deadlines.partial_frame.set(None);
-            self.account.end_overdraft();
             self.holds_frame.set(true);
             self.start_request(frame.freeze(), received).await?;
             self.holds_frame.set(false);
@@ -103,7 +106,6 @@ where
     /// never lets it be by itself. Returns only if the move is given up.
     async fn wait_for_move(&self) {
         let Connection { shard, deadlines, info, .. } = &self.connection;
-        self.account.end_overdraft();
         deadlines.partial_frame.set(None);
         let is_wanted = || info.destination().is_some() && !shard.is_stopping();
         let pending_if = |waits| if waits { Poll::Pending } else { Poll::Ready(()) };
@@ -115,6 +117,7 @@ where
     async fn start_request(&self, frame: Bytes, received: Instant) -> Result<(), CloseReason> {
         let Connection { shard, service, start, info, gate, .. } = &self.connection;
         if info.local_user.is_some() && self.accept_shared_memory(&frame) {
+            drop(self.account.issue_permit(frame.len() + LENGTH_BYTES));
             return Ok(());
         }
         let request_bytes = frame.len() + LENGTH_BYTES;
@@ -206,10 +209,14 @@ where
         loop {
             poll_fn(|_| match self.has_room_for_request(pipelining) {
                 true => Poll::Ready(()),
-                false => Poll::Pending,
+                false => {
+                    self.account.end_overdraft();
+                    Poll::Pending
+                }
             })
             .await;
             let Some(until) = self.connection.info.activity.borrow().muted_until else { return };
+            self.account.end_overdraft();
             // Boxed to keep the future of every connection small.
             Box::pin(self.wait_out_mute(until)).await;
         }
@@ -241,19 +248,22 @@ where
     /// Reads once, when data and memory are available. Returns 0 at the end of the stream.
     async fn receive(&self, buffer: &mut ReadBuffer) -> Result<usize, CloseReason> {
         let Connection { shard, deadlines, transport, gate, .. } = &self.connection;
-        match buffer.want(&gate.splitter())? {
-            None => self.set_partial_frame(buffer),
-            Some(want @ Want::Fresh) => self.may_take(want).await,
-            Some(want @ Want::Growth(growth)) => {
-                if growth > SMALL_BYTES_MAX {
-                    self.is_not_barred().await;
+        if let Some(capacity) = buffer.wanted_capacity(&gate.splitter())? {
+            if capacity > SMALL_BYTES_MAX {
+                deadlines.partial_frame.set(None);
+                if self.is_held_back() || !self.account.try_reserve(capacity) {
+                    buffer.unpin_chunk();
+                    // Boxed to keep the future of every connection small.
+                    Box::pin(self.wait_for_admission(capacity)).await?;
                 }
-                self.may_take(want).await;
-                buffer.grow(growth, &shard.pool, &self.account);
-                self.set_partial_frame(buffer);
             }
+            buffer.allocate(capacity, &shard.pool, &self.account);
         }
-        transport.gather(buffer.missing_bytes(&gate.splitter())?).await;
+        let (present, missing) = (buffer.partial_bytes(), buffer.missing_bytes(&gate.splitter())?);
+        if present > 0 {
+            deadlines.record_partial_frame(present, present + missing);
+        }
+        transport.gather(missing).await;
         let count = poll_fn(|cx| {
             if shard.is_stopping() {
                 return Poll::Ready(Err(CloseReason::Stopped));
@@ -268,38 +278,27 @@ where
         Ok(count)
     }
 
-    /// Waits until no barrier runs; a large request read earlier would hold memory during a long
-    /// poll.
-    async fn is_not_barred(&self) {
-        poll_fn(|_| {
-            if !self.requests.borrow().is_barred() {
-                return Poll::Ready(());
-            }
-            // Another connection may complete its frame meanwhile.
-            self.account.end_overdraft();
-            self.connection.deadlines.partial_frame.set(None);
-            Poll::Pending
-        })
-        .await;
+    /// Whether a large frame would only hold memory, as during a long poll or a mute.
+    fn is_held_back(&self) -> bool {
+        !self.has_room_for_request(Pipelining::Overlap)
+            || self.connection.info.activity.borrow().muted_until.is_some()
     }
 
-    /// Waits for memory. If it has to wait, the deadline of the partial frame is reset.
-    async fn may_take(&self, want: Want) {
+    /// Waits until the connection may start another request, and has reserved `bytes` for it.
+    async fn wait_for_admission(&self, bytes: usize) -> Result<(), CloseReason> {
         let Connection { shard, deadlines, .. } = &self.connection;
-        poll_fn(|cx| {
-            let admitted = self.account.poll_admit(want, cx);
-            if admitted.is_pending() {
-                deadlines.partial_frame.set(None);
-            }
-            if shard.is_stopping() { Poll::Ready(()) } else { admitted }
-        })
-        .await;
-    }
-
-    fn set_partial_frame(&self, buffer: &ReadBuffer) {
-        let partial_frame = &self.connection.deadlines.partial_frame;
-        let since = partial_frame.get().map_or_else(Instant::now, |(since, _)| since);
-        partial_frame.set(Some((since, buffer.partial_bytes())));
+        let unless_stopping = |is_ready| match is_ready {
+            _ if shard.is_stopping() => Poll::Ready(Err(CloseReason::Stopped)),
+            true => Poll::Ready(Ok(())),
+            false => Poll::Pending,
+        };
+        let mut may_start = pin!(self.may_start(Pipelining::Overlap));
+        poll_fn(|cx| unless_stopping(may_start.as_mut().poll(cx).is_ready())).await?;
+        if self.account.try_reserve(bytes) {
+            return Ok(());
+        }
+        let wait = self.account.wait(bytes, deadlines, Instant::now().since_origin());
+        poll_fn(|_| unless_stopping(wait.is_admitted())).await
     }
 
     /// Yields to the writing half and the running requests.

@@ -21,8 +21,8 @@ use protocol::RequestHeader;
 use runtime::{fs::FileRange, shards::ShardId, time::Instant};
 
 use crate::{
-    byte_budget::MemoryPermit, connection_info::ConnectionInfo,
-    moving_connection::MovingConnection, responses::Segment,
+    account::MemoryPermit, connection_info::ConnectionInfo, moving_connection::MovingConnection,
+    responses::Segment,
 };
 
 /// Handles the requests of a shard's connections.

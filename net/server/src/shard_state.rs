@@ -152,6 +152,7 @@ impl ShardState {
     /// stalled.
     pub fn sweep(&self) {
         let now = Instant::now();
+        self.budget.sweep(now.since_origin(), self.timeouts.partial_frame);
         let pressure = Pressure {
             requests: self.budget.is_exhausted(),
             responses: self.is_over_unsent_limit(),
@@ -160,6 +161,9 @@ impl ShardState {
         };
         for Registered { deadlines, .. } in self.connections.borrow().values() {
             if let Some(reason) = deadlines.overdue(now, &self.timeouts, pressure) {
+                if pressure.responses && matches!(reason, CloseReason::SlowReader { .. }) {
+                    self.counters.response_memory_shortages.add(1);
+                }
                 deadlines.close(reason);
             }
             deadlines.check_stalled_reader(now, &self.timeouts);

@@ -113,7 +113,8 @@ impl Health {
             prober: prober.clone(),
         });
         peers.register(&part, async |_: NodeHealth, it: Rc<Self>| {
-            let warnings = it.shard.node.warnings.list_with_each_of(pools::WARNING_KIND);
+            let kinds = [pools::WARNING_KIND, pools::LIMIT_REACHED_KIND];
+            let warnings = it.shard.node.warnings.list_with_each_of(&kinds);
             let in_doubt = staleness::groups_in_doubt(&it.images.current()).into_iter();
             let in_doubt = in_doubt.filter(|_| !Mutant::LostRunBlamesNetwork.is_on());
             let groups_in_doubt = in_doubt.map(|group| group.0).collect();

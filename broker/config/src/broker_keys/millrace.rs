@@ -101,7 +101,7 @@ pub(super) const KEYS: &[Key] = &[
     password("millrace.http.users", V1)
         .applied("name:password pairs, separated by commas. If set, every HTTP route except /health and /ready requires Basic authentication."),
     int("millrace.frame.timeout.ms", V1).default("30000").valid(AtLeast(1))
-        .applied("Maximum time to receive a request frame after its first byte."),
+        .applied("Maximum time that a partly received request may make no progress; an eighth of it while other requests wait for memory."),
     int("millrace.connection.requests.max", V1).default("64").valid(AtLeast(1))
         .applied("Maximum requests in flight per connection; further requests are not read until one completes."),
     boolean("millrace.connection.move.enable", V1).default("true")

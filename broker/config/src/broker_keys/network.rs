@@ -39,7 +39,7 @@ pub(super) const KEYS: &[Key] = &[
     int("socket.listen.backlog.size", V1).default("50").valid(AtLeast(1))
         .applied("Length of the queue of connections not yet accepted, per listener and shard; 1024 when unset."),
     int("max.connections.per.ip", V1).default("1000").valid(AtLeast(0)).dynamic()
-        .applied("Maximum concurrent connections from one address. Unlike Kafka, Millrace has a limit by default."),
+        .applied("Maximum concurrent connections from one address. The default applies only while the node is nearly full."),
     string("max.connections.per.ip.overrides", V1).default("").valid(HostCounts).dynamic()
         .applied("Limits for single addresses or host names, as host:count pairs."),
     int("max.connections", V1).default("10000").valid(AtLeast(0)).dynamic()

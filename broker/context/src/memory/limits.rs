@@ -5,6 +5,7 @@
 
 use config::NodeConfig;
 use raft_group::RaftOptions;
+use server::{CONNECTION_BYTES, TLS_CONNECTION_BYTES};
 
 use super::budget::MemoryBudget;
 use super::share::MemoryShare;
@@ -24,10 +25,8 @@ pub const PARTITION_BYTES: usize = 4 * KIB;
 pub const PRODUCER_STATE_BYTES: usize = 256;
 /// The most memory of one series of client telemetry, with its name and labels.
 pub const TELEMETRY_SERIES_BYTES: usize = 2 * KIB;
-/// The memory of an idle connection.
-pub const CONNECTION_BYTES: usize = 2 * KIB;
-/// The same with a TLS session that holds most of a record.
-const TLS_CONNECTION_BYTES: usize = 24 * KIB;
+/// More than the default of `max.connections.per.ip`, so one address cannot take all.
+const CONNECTIONS_MIN: usize = 1_100;
 /// The most memory that a node shares with local clients: 256 connections of release 0.3.
 const SHARED_MEMORY_BYTES_MAX: usize = 256 * 516 * KIB;
 /// The most memory of a peer's or an HTTP client's connection before its login.
@@ -57,19 +56,12 @@ impl MemoryBudget {
         let producers = share(MemoryShare::ClientState) / PRODUCER_STATE_BYTES;
         let named_partitions =
             (self.per_shard_bytes() / PARTITION_BYTES).max(self.partitions_max());
-        let mut protocols =
-            config.listeners.iter().filter_map(|it| config.values.security_protocol(&it.name));
-        let has_tls = protocols.any(|protocol| protocol.tls);
-        let connection_bytes = if has_tls { TLS_CONNECTION_BYTES } else { CONNECTION_BYTES };
-        let has_socket = !config.socket_listeners.is_empty();
-        let shared = if has_socket { self.shared_memory_bytes_max() } else { 0 };
-        let unshared_bytes = self.bytes(MemoryShare::Connections) - shared;
-        let connections = unshared_bytes / connection_bytes;
+        let connections = self.unshared_connection_bytes(config) / CONNECTION_BYTES;
         let series = self.bytes(MemoryShare::ClientState) / 2 / TELEMETRY_SERIES_BYTES;
         [
             // Unflushed batches take up to this much; see `flushed_cache_bytes_max`.
             ("millrace.tail.cache.bytes", (share(MemoryShare::TailCache) / 2).max(MIB)),
-            // Complete and partial requests each take up to this much.
+            // Complete and partial requests together take up to twice this much.
             ("millrace.request.memory.bytes", (share(MemoryShare::Requests) / 2).max(MIB)),
             // One request per shard may exceed the share.
             ("socket.request.max.bytes", (self.per_shard_bytes() / 4).max(8 * MIB)),
@@ -77,8 +69,7 @@ impl MemoryBudget {
             ("millrace.connection.unsent.bytes", (share(MemoryShare::Responses) / 16).max(MIB)),
             ("millrace.replica.lag.max.bytes", (share(MemoryShare::Wal) / 2).max(2 * MIB)),
             ("millrace.producer.ids.max", producers.max(10_000)),
-            // More than the default of `max.connections.per.ip`, so one address cannot take all.
-            ("max.connections", connections.max(1_100)),
+            ("max.connections", connections.max(CONNECTIONS_MIN)),
             ("millrace.node.partitions.max", self.partitions_max()),
             ("millrace.telemetry.series.max", series.max(1_000)),
             // Unless the key is set, uploads take their part of the share first.
@@ -87,11 +78,29 @@ impl MemoryBudget {
         ]
     }
 
+    fn unshared_connection_bytes(&self, config: &NodeConfig) -> usize {
+        let has_socket = !config.socket_listeners.is_empty();
+        let shared = if has_socket { self.shared_memory_bytes_max() } else { 0 };
+        self.bytes(MemoryShare::Connections) - shared
+    }
+
+    /// The memory of all idle client connections, unless `max.connections` is set.
+    pub(crate) fn connection_bytes_max(&self, config: &NodeConfig) -> usize {
+        self.unshared_connection_bytes(config).max(CONNECTIONS_MIN * TLS_CONNECTION_BYTES)
+    }
+
     /// Warnings about configured values that let the node exceed the budget.
     pub fn warnings(&self, config: &NodeConfig) -> Vec<String> {
         let budget_mib = self.total_bytes() / MIB;
         let mut warnings = Vec::new();
-        for (name, fitting) in self.key_limits(config) {
+        let mut protocols =
+            config.listeners.iter().filter_map(|it| config.values.security_protocol(&it.name));
+        let has_tls = protocols.any(|protocol| protocol.tls);
+        for (name, mut fitting) in self.key_limits(config) {
+            // A configured limit admits that many connections even if all use TLS.
+            if name == "max.connections" && has_tls {
+                fitting = self.connection_bytes_max(config) / TLS_CONNECTION_BYTES;
+            }
             let configured = config.values.set_value(name).and_then(|it| it.trim().parse().ok());
             if let Some(configured) = configured.filter(|it: &usize| *it > fitting) {
                 warnings.push(format!(
@@ -265,13 +274,13 @@ mod tests {
     }
 
     #[test]
-    fn a_small_budget_has_room_for_fewer_connections_with_tls() {
+    fn a_tls_listener_does_not_lower_the_limit_on_connections() {
         let connections_max = |listeners: &str| {
             let text = format!("millrace.memory.bytes=268435456\nlisteners={listeners}");
             fitted(&text, 1).1.limits.connections_max
         };
         assert_eq!(connections_max("PLAINTEXT://:9092"), 5_242);
-        assert_eq!(connections_max("PLAINTEXT://:9092,SSL://:9093"), 1_100);
+        assert_eq!(connections_max("PLAINTEXT://:9092,SSL://:9093"), 5_242);
     }
 
     fn advanced_keys() -> impl Iterator<Item = &'static config::Key> {

@@ -7,8 +7,6 @@ mod share;
 
 pub use budget::{MemoryBudget, MemoryReservation};
 pub use host::{BudgetSource, HostMemory};
-pub use limits::{
-    CONNECTION_BYTES, PARTITION_BYTES, PRODUCER_STATE_BYTES, SHARD_BYTES_MIN,
-    TELEMETRY_SERIES_BYTES,
-};
+pub use limits::{PARTITION_BYTES, PRODUCER_STATE_BYTES, SHARD_BYTES_MIN, TELEMETRY_SERIES_BYTES};
+pub use server::CONNECTION_BYTES;
 pub use share::MemoryShare;

@@ -4,12 +4,20 @@
 
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
+use std::time::Duration;
 
+use limiter::{Ticket, WaitQueue, room_to_admit};
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
+use crate::activity::ORIGIN;
+
 /// A waiting request holds a connection, so the requests of one topic must not queue without bound.
 const STARTING_WAITERS_MAX: usize = 64;
+/// The default timeout of OpenTelemetry's exporters.
+const CLIENT_TIMEOUT: Duration = Duration::from_secs(10);
+/// How often waiters look for stalled clients, and for freed memory that has not woken them.
+pub(super) const RETRY_INTERVAL: Duration = Duration::from_millis(20);
 
 /// What reservations are grouped by, so that one group cannot take the whole budget.
 #[derive(Clone, Debug)]
@@ -37,9 +45,19 @@ pub(super) enum Purpose {
     Work = 6,
 }
 
+/// A new request whose body has a known length.
+#[derive(Clone, Copy)]
+pub(super) struct Upload {
+    pub id: u64,
+    /// See [`Holder::floor`].
+    pub floor: usize,
+    pub length: usize,
+}
+
 #[derive(Default)]
 struct Account {
     bytes: usize,
+    arriving: usize,
     waiters: usize,
 }
 
@@ -49,6 +67,10 @@ pub(super) struct Holder {
     pub used: usize,
     /// Stays reserved even if it is not used.
     pub floor: usize,
+    /// The length of its admitted upload, until that has arrived.
+    pub arriving: usize,
+    /// Set while its upload waits.
+    ticket: Option<Ticket>,
     counted: usize,
     /// In no account, or one large request would stop all others.
     overdraft: usize,
@@ -68,6 +90,10 @@ pub(super) struct Ledger {
     /// Holders that wait for more and may overdraw. Ids grow, so the oldest comes first.
     queue: BTreeSet<u64>,
     stalls: BTreeSet<(Instant, u64)>,
+    uploads: WaitQueue<Upload>,
+    uploads_checked: Option<Instant>,
+    /// The sum of `arriving` over all holders.
+    arriving: usize,
 }
 
 impl Ledger {
@@ -111,9 +137,7 @@ impl Ledger {
         loop {
             let is_next = || self.queue.first().is_none_or(|first| *first >= id);
             if self.fits(id, missing, purpose) {
-                self.counted += missing;
-                self.holder(id).counted += missing;
-                self.post(id, |account| account.bytes += missing);
+                self.count(id, missing);
                 return Ok(());
             }
             if purpose != Purpose::Start && self.overdrawn.map_or_else(is_next, |it| it == id) {
@@ -122,10 +146,88 @@ impl Ledger {
                 return Ok(());
             }
             if !self.evict_for(id, now) {
-                let held = self.holders[&id].owners.last().map_or(0, |it| self.held_by(it));
-                return Err(Shortage { bytes, is_self_inflicted: held > self.capacity / 2 });
+                return Err(self.shortage(id, bytes));
             }
         }
+    }
+
+    pub fn shortage(&self, id: u64, bytes: usize) -> Shortage {
+        let held = self.holders[&id].owners.last().map_or(0, |it| self.held_by(it));
+        Shortage { bytes, is_self_inflicted: held > self.capacity / 2 }
+    }
+
+    fn count(&mut self, id: u64, bytes: usize) {
+        self.counted += bytes;
+        self.holder(id).counted += bytes;
+        self.post(id, |account| account.bytes += bytes);
+    }
+
+    /// Admits `upload` after the waiting ones, or else queues it until [`Ledger::end_wait`].
+    /// Returns whether it was queued.
+    pub fn submit(&mut self, upload: Upload, now: Instant) -> Result<bool, Shortage> {
+        let Upload { id, floor, length } = upload;
+        self.admit_waiting(now);
+        if self.try_upload(upload, now) {
+            return Ok(false);
+        }
+        // Each connection stands for a `floor` of the capacity. Waiters may take half of them.
+        let has_room = (self.uploads.oldest_first().len() + 1) * floor <= self.capacity / 2;
+        if !has_room || !(self.awaits_uploads() || self.may_queue(id)) {
+            return Err(self.shortage(id, length));
+        }
+        self.post(id, |account| account.waiters += 1);
+        self.holder(id).ticket = Some(self.uploads.push(now - *ORIGIN, id, upload));
+        Ok(true)
+    }
+
+    /// Whether bodies that are still arriving hold much of the memory, which a wait will then bring.
+    pub fn awaits_uploads(&self) -> bool {
+        self.arriving > self.counted / 4
+    }
+
+    /// Admits the waiting uploads that fit, unless that has just been tried.
+    pub fn retry_uploads(&mut self, now: Instant) {
+        if self.uploads_checked.is_none_or(|checked| now >= checked + RETRY_INTERVAL) {
+            self.admit_waiting(now);
+        }
+    }
+
+    pub fn admit_waiting(&mut self, now: Instant) {
+        self.uploads_checked = Some(now);
+        self.uploads.age(now - *ORIGIN, CLIENT_TIMEOUT);
+        let waiting: Vec<_> = self.uploads.in_serving_order().map(|(at, it)| (*at, *it)).collect();
+        for (ticket, upload) in waiting {
+            if self.try_upload(upload, now) {
+                self.uploads.remove(ticket);
+                self.holder(upload.id).wake.notify_one();
+            }
+        }
+    }
+
+    fn try_upload(&mut self, Upload { id, floor, length }: Upload, now: Instant) -> bool {
+        loop {
+            let client = self.holders[&id].owners.last().and_then(|it| self.accounts.get(&it.name));
+            let room = room_to_admit(floor + length, client.map_or(0, |it| it.arriving));
+            if self.fits(id, room, Purpose::Start) {
+                self.count(id, floor + length);
+                break;
+            }
+            // A slow upload would keep the overdraft from the requests that need it to end.
+            let is_free =
+                self.overdrawn.is_none() && self.queue.is_empty() && !self.awaits_uploads();
+            if is_free && self.fits(id, floor, Purpose::Start) {
+                self.count(id, floor);
+                (self.overdrawn, self.holder(id).overdraft) = (Some(id), length);
+                break;
+            }
+            if !self.evict_for(id, now) {
+                return false;
+            }
+        }
+        (self.holder(id).floor, self.holder(id).arriving) = (floor, length);
+        self.arriving += length;
+        self.post(id, |account| account.arriving += length);
+        true
     }
 
     fn fits(&self, id: u64, bytes: usize, purpose: Purpose) -> bool {
@@ -154,17 +256,22 @@ impl Ledger {
         true
     }
 
-    /// Frees what the holder has reserved beyond `kept`.
+    /// Frees what the holder has reserved beyond `kept`, which ends its upload.
     pub fn release(&mut self, id: u64, kept: usize) {
         let holder = self.holder(id);
         let freed = holder.counted.saturating_sub(kept);
         holder.overdraft = holder.overdraft.min(kept.saturating_sub(holder.counted));
         holder.counted -= freed;
+        let arrived = std::mem::take(&mut holder.arriving);
         if holder.overdraft == 0 {
             self.overdrawn.take_if(|it| *it == id);
         }
         self.counted -= freed;
-        self.post(id, |account| account.bytes -= freed);
+        self.arriving -= arrived;
+        self.post(id, |account| {
+            account.bytes -= freed;
+            account.arriving -= arrived;
+        });
         self.wake_first();
     }
 
@@ -176,12 +283,16 @@ impl Ledger {
         self.stalls.extend(due);
     }
 
+    fn may_queue(&self, id: u64) -> bool {
+        let first = self.holders[&id].owners.first().and_then(|it| self.accounts.get(&it.name));
+        first.is_none_or(|it| it.waiters < STARTING_WAITERS_MAX)
+    }
+
     /// Returns false if too many requests wait for the holder's first owner.
     pub fn begin_wait(&mut self, id: u64, purpose: Purpose) -> bool {
-        let first = self.holders[&id].owners.first().and_then(|it| self.accounts.get(&it.name));
         if purpose != Purpose::Start {
             self.queue.insert(id);
-        } else if first.is_some_and(|it| it.waiters >= STARTING_WAITERS_MAX) {
+        } else if !self.may_queue(id) {
             return false;
         }
         self.post(id, |account| account.waiters += 1);
@@ -191,6 +302,9 @@ impl Ledger {
     pub fn end_wait(&mut self, id: u64) {
         self.post(id, |account| account.waiters -= 1);
         self.queue.remove(&id);
+        if let Some(ticket) = self.holder(id).ticket.take() {
+            self.uploads.remove(ticket);
+        }
         self.wake_first();
     }
 
@@ -214,8 +328,6 @@ impl Ledger {
 
 #[cfg(test)]
 mod tests {
-    use std::time::Duration;
-
     use futures_util::FutureExt;
 
     use super::Purpose::{Input, Start, Work};
@@ -240,6 +352,41 @@ mod tests {
                 Err(shortage) => return (started, shortage),
             }
         }
+    }
+
+    /// Returns the id of a new upload, and whether it waits.
+    fn upload(ledger: &mut Ledger, client: &str, length: usize) -> (u64, bool) {
+        let id = open(ledger, "t", client);
+        (id, ledger.submit(Upload { id, floor: 10, length }, Instant::now()).unwrap())
+    }
+
+    #[test]
+    fn uploads_wait_in_order_and_leave_room_for_smaller_ones_and_other_clients() {
+        let mut ledger = Ledger::new(9000);
+        let (waiting, admitted): (Vec<_>, Vec<_>) =
+            (0..200).map(|_| upload(&mut ledger, "a", 190)).partition(|it| it.1);
+        assert_eq!((admitted.len(), ledger.total()), (26, 26 * 200));
+        for (client, length) in [("a", 40), ("b", 190)] {
+            let (id, waits) = upload(&mut ledger, client, length);
+            assert!(!waits);
+            ledger.close(id);
+        }
+        admitted.iter().for_each(|it| grow(&mut ledger, it.0, 190, Input).unwrap());
+        assert_eq!(ledger.total(), 26 * 200, "an admitted body needs nothing more");
+        ledger.end_wait(waiting[0].0);
+        ledger.close(admitted[0].0);
+        assert!(upload(&mut ledger, "a", 190).1, "a newcomer does not overtake");
+        assert_eq!([0, 1, 2].map(|nth| ledger.holder(waiting[nth].0).arriving), [0, 190, 0]);
+    }
+
+    #[test]
+    fn uploads_above_the_capacity_take_turns_and_a_stalled_one_gives_way() {
+        let (mut ledger, now) = (Ledger::new(1000), Instant::now());
+        let [first, second] = [(); 2].map(|()| upload(&mut ledger, "a", 5000));
+        assert!(!first.1 && second.1);
+        ledger.set_stall(first.0, Some((now, Arc::default())));
+        ledger.admit_waiting(now);
+        assert_eq!((ledger.holder(second.0).arriving, ledger.total()), (5000, 5010));
     }
 
     #[test]

@@ -1,6 +1,7 @@
 //! The memory of one port's requests and responses, which all its threads share.
 //!
-//! - Bytes are counted when they are used, never because a request might need them.
+//! - An upload of a known length reserves that length, under the admission rule of `limiter`. Other
+//!   bytes are counted when they are used, never because a request might need them.
 //! - An [`Owner`], such as a topic or a client, may hold a multiple of what is free. So it can use
 //!   most of an idle budget, but never all of it.
 //! - Requests that hold memory and wait for more cannot deadlock: one reservation at a time, the

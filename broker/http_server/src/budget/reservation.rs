@@ -4,14 +4,13 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use bytes::Bytes;
+use limiter::ADMISSION_WAIT_MAX;
 use tokio::sync::Notify;
 use tokio::time::{Instant, timeout};
 
-use super::ledger::{Ledger, Owner, Purpose, Shortage};
+use super::ledger::{Ledger, Owner, Purpose, RETRY_INTERVAL, Shortage, Upload};
 
-/// Only the oldest waiter is woken by a release. It may be stuck where others are not.
-const RETRY_INTERVAL: Duration = Duration::from_millis(20);
-/// While others need its memory, a client has this long, plus a second for each MiB.
+/// While others need its memory, a reader has this long, plus a second for each MiB.
 const CONTENDED_TIME_MIN: Duration = Duration::from_secs(1);
 
 /// The bytes that the requests of a port may use together.
@@ -57,6 +56,48 @@ impl Reservation {
         self.wait(bytes, Purpose::Start).await?;
         self.budget.change(|it| it.holder(self.id).floor = bytes);
         Ok(())
+    }
+
+    /// Like [`Reservation::admit`], and also reserves the `length` of the body until it has arrived.
+    ///
+    /// While other uploads hold the memory, the wait outlasts the budget's limit, up to `wait_max`.
+    /// A client of HTTP/1 sends its whole body before it reads a rejection, and then sends it again.
+    pub async fn admit_upload(
+        &self,
+        floor: usize,
+        length: usize,
+        wait_max: Option<Duration>,
+    ) -> Result<(), Shortage> {
+        let (budget, id, began) = (&self.budget, self.id, Instant::now());
+        if !budget.change(|it| it.submit(Upload { id, floor, length }, began))? {
+            return Ok(());
+        }
+        let (_waiting, wake) = (Waiting(self), budget.change(|it| it.holder(id).wake.clone()));
+        let mut deadline = began + budget.wait_max;
+        loop {
+            // An admission wakes the request, so one that has waited long can poll rarely.
+            let _ = timeout(RETRY_INTERVAL.max(began.elapsed() / 32), wake.notified()).await;
+            let now = Instant::now();
+            let outcome = budget.change(|ledger| {
+                ledger.retry_uploads(now);
+                if ledger.holder(id).arriving > 0 {
+                    return Some(Ok(()));
+                }
+                if ledger.awaits_uploads() {
+                    deadline = now + budget.wait_max;
+                }
+                let is_over = now >= deadline.min(began + wait_max.unwrap_or(ADMISSION_WAIT_MAX));
+                is_over.then(|| Err(ledger.shortage(id, length)))
+            });
+            if let Some(outcome) = outcome {
+                return outcome;
+            }
+        }
+    }
+
+    /// The length that [`Reservation::admit_upload`] has reserved, or 0.
+    pub(crate) fn upload_bytes(&self) -> usize {
+        self.budget.change(|it| it.holder(self.id).arriving)
     }
 
     /// Like [`Reservation::admit`], without a wait.
@@ -113,10 +154,15 @@ impl Reservation {
         });
     }
 
-    /// Declares that a client has been sending or reading `bytes` since `began`. If that takes too
+    /// Declares that a client has been reading `bytes` since `began`. If that takes too
     /// long and others need the memory, it is theirs, and `evicted` is notified to end the client.
     pub fn depend_on_client(&self, began: Instant, bytes: usize, evicted: &Arc<Notify>) {
         let due = began + CONTENDED_TIME_MIN + Duration::from_secs((bytes >> 20) as u64);
+        self.expect_client_by(due, evicted);
+    }
+
+    /// Like [`Reservation::depend_on_client`], for a client that counts as stalled from `due` on.
+    pub(crate) fn expect_client_by(&self, due: Instant, evicted: &Arc<Notify>) {
         self.budget.change(|it| it.set_stall(self.id, Some((due, evicted.clone()))));
     }
 
@@ -153,7 +199,13 @@ impl Reservation {
 
 impl Drop for Reservation {
     fn drop(&mut self) {
-        self.budget.change(|it| it.close(self.id));
+        self.budget.change(|ledger| {
+            let had_body = ledger.holder(self.id).used > ledger.holder(self.id).floor;
+            ledger.close(self.id);
+            if had_body {
+                ledger.admit_waiting(Instant::now());
+            }
+        });
     }
 }
 

@@ -20,6 +20,7 @@ pub(super) fn register(registry: &mut Registry, metrics: &GatewayMetrics) {
         consumers,
         memory_bytes,
         rejections,
+        memory_shortages: _,
     } = metrics;
     let responses = Family::<[(&str, &str); 1], Counter>::default();
     for (outcome, count) in [

@@ -96,12 +96,12 @@ pub(crate) fn prepare_within(
     let options = shard_options(&config, host);
     let mut setup = NodeSetup::load(&config, options.count).map_err(|e| e.to_string())?;
     let limit = descriptors_max.map(|limit| usize::try_from(limit).unwrap_or(usize::MAX));
-    setup.descriptors = limit.map(|limit| Descriptors::share(limit, options.count));
+    setup.descriptors = limit.map(|limit| Descriptors::share(limit, options.count, &config));
     adjust(&mut setup);
     let context = NodeContext::new(config, setup);
     // The memory budget may have lowered the limit on connections.
-    let wanted = context.config.limits.connections_max;
-    if let Some(shortage) = limit.and_then(|it| Descriptors::shortage(it, options.count, wanted)) {
+    let config = &context.config;
+    if let Some(shortage) = limit.and_then(|it| Descriptors::shortage(it, options.count, config)) {
         tracing::warn!("{shortage}");
     }
     memory_plan::log_warnings(&context, host);

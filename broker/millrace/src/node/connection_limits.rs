@@ -2,7 +2,7 @@
 
 use std::rc::Rc;
 
-use context::ImageSubscriber;
+use context::{ImageSubscriber, connection_rules};
 use metadata::{ImageDelta, METADATA_SHARD};
 use runtime::task::{self, Class};
 
@@ -13,17 +13,12 @@ impl ImageSubscriber for Shard {
         if !delta.defaults_changed() {
             return;
         }
-        let limits = &self.replicas.images.settings().limits;
+        let (node, settings) = (&self.node, self.replicas.images.settings());
         if self.id == METADATA_SHARD {
-            let overrides = limits.address_overrides();
-            self.node.connections.set(
-                limits.connections_max,
-                limits.connections_per_ip_max,
-                overrides,
-            );
+            node.connections.set(connection_rules(&settings, &node.memory, &node.setup));
         }
         if let Some(server) = &*self.api.server.borrow() {
-            server.set_accepts_per_second(limits.connection_rate_max);
+            server.set_accepts_per_second(settings.limits.connection_rate_max);
         }
         resolve_connection_overrides(&self);
     }
@@ -50,8 +45,9 @@ pub(super) fn resolve_connection_overrides(shard: &Rc<Shard>) {
         overrides.extend(limits.address_overrides());
         // Newer settings have started a task of their own.
         if Rc::ptr_eq(&settings, &shard.replicas.images.settings()) {
-            let connections = &shard.node.connections;
-            connections.set(limits.connections_max, limits.connections_per_ip_max, overrides);
+            let mut rules = connection_rules(&settings, &shard.node.memory, &shard.node.setup);
+            rules.overrides.extend(overrides);
+            shard.node.connections.set(rules);
         }
     };
     task::spawn(Class::Background, resolve).detach();

@@ -44,6 +44,9 @@ fn options(config: &NodeConfig, memory: &MemoryBudget) -> Options {
         idle_timeout: limits.idle_timeout,
         accepts_per_second: limits.connection_rate_max,
         backlog,
+        // As in Kafka, the only listener is not protected.
+        protected_listener: (config.listeners.len() > 1)
+            .then(|| config.values.inter_broker_listener().name),
         low_latency: config.low_latency_sockets,
         send_buffer_bytes: if_set("socket.send.buffer.bytes", limits.send_buffer_bytes),
         receive_buffer_bytes: if_set("socket.receive.buffer.bytes", limits.receive_buffer_bytes),

@@ -62,3 +62,11 @@ fn health_names_the_address_that_fills_an_http_port() {
     drop(open);
     eventually("the port has room", || (!health(&node).contains("HTTP port")).then_some(()));
 }
+
+#[test]
+fn the_operator_reaches_a_full_node_and_health_names_the_limit() {
+    let data = tempfile::tempdir().unwrap();
+    let node = Node::start(data.path(), 1, &["max.connections=20"]);
+    let _held: Vec<_> = (0..21).map(|_| Wire::open(GUEST, &node.address)).collect();
+    wait_for_warning(&node, "new connections are rejected: the node has max.connections = 20");
+}

@@ -8,4 +8,5 @@ mod hosts;
 mod large_host;
 mod node;
 mod several_drives;
+mod slow_links;
 mod syncs;
