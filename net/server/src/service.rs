@@ -21,7 +21,7 @@ use protocol::RequestHeader;
 use runtime::{shards::ShardId, time::Instant};
 
 use crate::{
-    byte_budget::MemoryPermit, connection_info::ConnectionInfo, moving_connection::MovingConnection,
+    account::MemoryPermit, connection_info::ConnectionInfo, moving_connection::MovingConnection,
 };
 
 /// Handles the requests of a shard's connections.

@@ -25,9 +25,6 @@ use crate::fs::{
     Transfer,
 };
 
-/// A smaller read goes through the page cache.
-const DIRECT_READ_BYTES_MIN: usize = 2 * BULK_BYTES_MIN;
-
 pub struct File {
     fd: Arc<OwnedFd>,
     /// The file system (or a kernel before 6.14) does not support `RWF_DONTCACHE`.

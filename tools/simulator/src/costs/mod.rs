@@ -9,4 +9,5 @@ mod large_host;
 mod node;
 mod ordinary_batches;
 mod several_drives;
+mod slow_links;
 mod syncs;
