@@ -104,6 +104,36 @@ fn readers_share_one_copy_until_it_is_evicted() {
 }
 
 #[test]
+fn readers_get_copies_while_responses_keep_evicted_memory_alive() {
+    runtime::block_on(async {
+        // Buffers on the heap, and slabs.
+        for capacity in [3 * MIB, 64 * MIB] {
+            let (scratch, store) = (Scratch::new(), store(capacity));
+            let (log, model) =
+                written(&store, &scratch.path().join("t-0"), LogConfig::default(), &[90_000; 10])
+                    .await;
+            let first_batch = async || {
+                let request = ReadRequest { bytes_max: 1, ..everything(0) };
+                log.read_cached(request).await.unwrap().pieces.remove(0).bytes
+            };
+            let (mut unsent, mut shared) = (Vec::new(), 0);
+            for _ in 0..12 {
+                store.read_cache.shrink_to(0).await;
+                consume(&log, MIB).await;
+                let response = first_batch().await;
+                assert!(response == model.batches[0].bytes);
+                shared += usize::from(response.as_ptr() == first_batch().await.as_ptr());
+                unsent.push(response);
+            }
+            assert_eq!(shared, 5, "with {capacity}");
+            unsent.clear();
+            let response = first_batch().await;
+            assert_eq!(response.as_ptr(), first_batch().await.as_ptr());
+        }
+    });
+}
+
+#[test]
 fn compacted_truncated_and_deleted_batches_are_not_served_from_the_cache() {
     runtime::block_on(async {
         let (scratch, config) = (Scratch::new(), LogConfig { compact: true, ..small() });

@@ -4,6 +4,8 @@
 
 use std::rc::Rc;
 
+use runtime::buffer_pool::detach_if_sparse;
+
 use super::chunk::Chunk;
 use super::chunk_load::ChunkLoad;
 use super::partition_log::Log;
@@ -40,7 +42,10 @@ impl Log {
                 chunk = self.load(key, bytes_max, &rest).await;
             }
             let Some(chunk) = chunk else { break };
-            let (piece, chunk) = (chunk.select(&rest), last.insert(chunk));
+            let (mut piece, chunk) = (chunk.select(&rest), last.insert(chunk));
+            if cache.is_pinned() {
+                detach_if_sparse(std::slice::from_mut(&mut piece.bytes), chunk.allocation_bytes);
+            }
             (rest.offset, rest.min_one_batch) = (piece.next_offset, false);
             rest.bytes_max = rest.bytes_max.saturating_sub(piece.bytes.len());
             pieces.extend((!piece.bytes.is_empty()).then_some(piece));

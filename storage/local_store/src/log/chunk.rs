@@ -17,18 +17,25 @@ pub(super) struct Chunk {
     pub next_batch_bytes: usize,
     /// The cache's clock when it allocated the buffer.
     pub allocated_at: u64,
+    /// The memory that any slice of the chunk keeps alive.
+    pub allocation_bytes: usize,
     /// The base offsets and positions of some batches.
     index: Vec<(i64, usize)>,
 }
 
 impl Chunk {
-    pub async fn new(batches: ReadBatches, next_batch_bytes: usize, allocated_at: u64) -> Chunk {
+    pub async fn new(
+        batches: ReadBatches,
+        next_batch_bytes: usize,
+        allocated_at: u64,
+        allocation_bytes: usize,
+    ) -> Chunk {
         let (ReadBatches { bytes, next_offset }, mut index) = (batches, Vec::new());
         for (position, header) in headers(&bytes, 0).step_by(INDEX_INTERVAL_BATCHES).skip(1) {
             index.push((header.base_offset, position));
             yield_if_slice_used().await;
         }
-        Chunk { bytes, next_offset, next_batch_bytes, allocated_at, index }
+        Chunk { bytes, next_offset, next_batch_bytes, allocated_at, allocation_bytes, index }
     }
 
     /// The batches that `request` asks for, without a copy.

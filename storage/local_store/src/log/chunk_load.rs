@@ -36,6 +36,7 @@ pub(super) struct ChunkLoad {
 struct Filled {
     scan: SegmentScan,
     allocated_at: u64,
+    allocation_bytes: usize,
 }
 
 impl ChunkLoad {
@@ -55,7 +56,7 @@ impl ChunkLoad {
     async fn run(&self) -> Option<Chunk> {
         self.log.check_key(self.key)?;
         let place = self.log.find_segment(self.key.offset).await.ok()?;
-        let Filled { scan, allocated_at } = self.read(&place).await?;
+        let Filled { scan, allocated_at, allocation_bytes } = self.read(&place).await?;
         let bytes = scan.buffered();
         let (end, next_offset) =
             valid_batches(&bytes, bytes.len(), i64::MAX, &place, &scan).await.ok()?;
@@ -63,7 +64,7 @@ impl ChunkLoad {
         let next_bytes = next.filter(|size| (end + size) as u64 <= scan.remaining()).unwrap_or(0);
         self.add_hint(&place, next_offset, scan.position + end as u64, next_bytes)?;
         let batches = ReadBatches { bytes: bytes.slice(..end), next_offset };
-        Some(Chunk::new(batches, next_bytes, allocated_at).await)
+        Some(Chunk::new(batches, next_bytes, allocated_at, allocation_bytes).await)
     }
 
     /// Reads at least the first batch. That takes one read if its position is known.
@@ -98,12 +99,14 @@ impl ChunkLoad {
             false => PageCache::Bypass,
         };
         let (file, path) = dir.open_required(place.base_offset, FileKind::Log).await.ok()?;
-        let (buffer, allocated_at) = dir.store.read_cache.allocate(self.key, len).await;
+        let ((buffer, allocation), allocated_at) =
+            dir.store.read_cache.allocate(self.key, len).await;
         let read = file.read_into(position - skipped as u64, len, buffer, page_cache).await;
-        let bytes = read.ok().filter(|it| it.len() == len)?.freeze();
+        let allocation_bytes = allocation.bytes;
+        let bytes = allocation.freeze(read.ok().filter(|it| it.len() == len)?);
         let mut scan = SegmentScan::new(file, path, position, place.limit, BATCH_OVERHEAD);
         scan.set_buffered(bytes.slice(skipped..));
-        Some(Filled { scan, allocated_at })
+        Some(Filled { scan, allocated_at, allocation_bytes })
     }
 
     /// `None` if the log has changed, so that the load may have mixed old and new data.

@@ -10,6 +10,7 @@
 
 mod aborted;
 mod active_segment;
+mod allocation;
 mod append;
 mod cached_read;
 mod checkpointed;

@@ -6,16 +6,19 @@
 //!   that, because the kernel may drop a page and read it again.
 //! - Nothing is invalidated. A key counts the rewrites of its log, so outdated chunks are not found.
 //! - A buffer counts from its allocation to its eviction, and those that count fit the capacity.
+//! - Responses keep evicted buffers alive. Beyond half of the capacity in those, readers get copies.
 
 use std::cell::{Cell, OnceCell, RefCell};
 use std::collections::{BTreeMap, VecDeque};
 use std::rc::Rc;
+use std::sync::Arc;
 
 use runtime::fs::{ALIGNMENT, AlignedBuf, SLAB_BYTES};
 use runtime::memory::wait_for_slab;
 use runtime::sync::Notify;
 use runtime::task::{Class, spawn, yield_if_slice_used};
 
+use super::allocation::{Allocation, LiveBytes};
 use super::chunk::Chunk;
 
 /// A smaller cache uses the heap, because the slabs at both of its ends are partly unused.
@@ -32,6 +35,9 @@ pub(super) struct ChunkKey {
     pub rewrites: u64,
     pub offset: i64,
 }
+
+/// Memory for a chunk, and the allocation that it is part of.
+type Buffer = (AlignedBuf, Arc<Allocation>);
 
 /// The read of one chunk, which any number of readers may await.
 pub(super) struct Load {
@@ -67,7 +73,8 @@ struct Inner {
     allocated: u64,
     evicted: u64,
     /// The unused rest of the newest slab.
-    remainder: AlignedBuf,
+    remainder: Option<Buffer>,
+    live_bytes: LiveBytes,
     loads: BTreeMap<ChunkKey, Rc<Load>>,
     loading_bytes: usize,
 }
@@ -120,20 +127,25 @@ impl ReadCache {
         (self.inner.borrow().allocated - chunk.allocated_at) as usize
     }
 
+    /// Whether responses keep so much evicted memory alive that no further one may pin any.
+    pub(super) fn is_pinned(&self) -> bool {
+        self.inner.borrow().live_bytes.get() > self.capacity.get() / 2 * 3
+    }
+
     /// A buffer of `bytes` for the chunk at `key`, and the clock.
-    pub(super) async fn allocate(&self, key: ChunkKey, bytes: usize) -> (AlignedBuf, u64) {
+    pub(super) async fn allocate(&self, key: ChunkKey, bytes: usize) -> (Buffer, u64) {
         let bytes = bytes.next_multiple_of(ALIGNMENT);
         let is_in_slab = self.capacity.get() >= SLAB_CAPACITY_MIN
             && bytes <= SLAB_BYTES
             && self.bytes() + bytes > HEAP_BYTES_MAX;
         self.shrink_to(self.capacity.get().saturating_sub(bytes)).await;
-        if is_in_slab && self.inner.borrow().remainder.capacity() < bytes {
+        if is_in_slab && self.inner.borrow().remainder_bytes() < bytes {
             wait_for_slab().await;
         }
         let mut inner = self.inner.borrow_mut();
         let (buffer, used) = match is_in_slab {
             true => inner.cut(bytes),
-            false => (AlignedBuf::with_capacity(bytes), bytes),
+            false => ((AlignedBuf::with_capacity(bytes), inner.live_bytes.count(bytes)), bytes),
         };
         let now = inner.allocated;
         inner.buffers.push_back((key, used));
@@ -178,19 +190,24 @@ impl ReadCache {
 }
 
 impl Inner {
+    fn remainder_bytes(&self) -> usize {
+        self.remainder.as_ref().map_or(0, |(buffer, _)| buffer.capacity())
+    }
+
     /// A buffer in a slab, and the memory that it uses up, including a remainder that was too small.
-    fn cut(&mut self, bytes: usize) -> (AlignedBuf, usize) {
-        let (mut buffer, mut used) = (std::mem::take(&mut self.remainder), bytes);
-        if buffer.capacity() < bytes {
-            used += buffer.capacity();
-            buffer = AlignedBuf::in_slab();
-            if self.allocated - self.evicted >= 2 * SLAB_BYTES as u64 {
-                // A long read has its next slab mapped while the drive fills this one.
-                spawn(Class::Latency, wait_for_slab()).detach();
-            }
-        }
-        self.remainder = buffer.split_remainder_after(bytes).unwrap_or_default();
-        (buffer, used)
+    fn cut(&mut self, bytes: usize) -> (Buffer, usize) {
+        let (left, mut used) = (self.remainder_bytes(), bytes);
+        let (mut buffer, slab) =
+            self.remainder.take().filter(|_| left >= bytes).unwrap_or_else(|| {
+                used += left;
+                if self.allocated - self.evicted >= 2 * SLAB_BYTES as u64 {
+                    // A long read has its next slab mapped while the drive fills this one.
+                    spawn(Class::Latency, wait_for_slab()).detach();
+                }
+                (AlignedBuf::in_slab(), self.live_bytes.count(SLAB_BYTES))
+            });
+        self.remainder = buffer.split_remainder_after(bytes).map(|it| (it, Arc::clone(&slab)));
+        ((buffer, slab), used)
     }
 
     fn evict_oldest(&mut self) {
