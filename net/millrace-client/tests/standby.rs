@@ -66,7 +66,7 @@ fn the_end_is_requested_only_after_the_primary_is_fenced() {
 }
 
 #[test]
-fn a_standby_disturbs_nobody_and_takes_over_at_the_last_commit_without_a_pause() {
+fn a_standby_disturbs_no_client_and_takes_over_at_the_last_commit_without_a_pause() {
     for subscribes in [false, true] {
         let mut world = standby();
         append(&mut world, 0, 0..3);

@@ -408,6 +408,22 @@ fn large_writes_zero_no_wal_file_and_small_ones_then_move_to_a_zeroed_one() {
 }
 
 #[test]
+fn a_full_disk_keeps_the_wal_files_that_large_writes_have_reserved() {
+    on_a_disk(|node| async move {
+        let wal = new_wal().await;
+        write_frames(&wal, 20).await;
+        node.with_disk(|disk| disk.faults_mut().capacity = 0);
+        let (file, created) = (wal.durable_end().file, wal.stats().files_created);
+        while wal.durable_end().file == file {
+            assert!(!wal.lacks_space());
+            wal.seal(FrameBuilder::copy_of(b"offsets", None), FrameTag::default()).unwrap();
+            wal.write_queued().await.unwrap();
+        }
+        assert_eq!((wal.stats().files_created, wal.stats().file_waits), (created, 0));
+    });
+}
+
+#[test]
 fn the_next_wal_file_is_ready_in_time_for_a_steady_writer() {
     on_a_disk(|_| async move {
         let wal = new_wal().await;

@@ -145,6 +145,14 @@ impl DirectFile {
         }
     }
 
+    /// The bytes before the first block that the file system reports as never written.
+    pub async fn written_len(&self) -> u64 {
+        match &self.0 {
+            Opened::Plain(file) => file.written_len().await,
+            Opened::Mirrored(file) => file.written_len().await,
+        }
+    }
+
     /// The length in bytes; no write changes it.
     #[allow(clippy::len_without_is_empty, reason = "a log file is never empty")]
     pub fn len(&self) -> u64 {

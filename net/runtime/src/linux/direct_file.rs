@@ -145,6 +145,15 @@ impl DirectFile {
         Ok(into)
     }
 
+    pub async fn written_len(&self) -> u64 {
+        let fd = Arc::clone(&self.fd);
+        Shard::current()
+            .files
+            .on_thread(move || syscalls::first_hole(&fd))
+            .await
+            .unwrap_or(self.len)
+    }
+
     pub fn len(&self) -> u64 {
         self.len
     }

@@ -94,6 +94,13 @@ pub(super) fn allocate(fd: &OwnedFd, len: u64) -> io::Result<()> {
     fallocate(fd, 0, len)
 }
 
+/// The position of the first block that is missing or only reserved, or else the file's length.
+pub(super) fn first_hole(fd: &OwnedFd) -> io::Result<u64> {
+    // SAFETY: the descriptor is open.
+    retry(|| unsafe { libc::lseek(fd.as_raw_fd(), 0, libc::SEEK_HOLE) } as isize)
+        .map(|at| at as u64)
+}
+
 /// Frees the first `len` bytes.
 pub(super) fn punch_hole(fd: &OwnedFd, len: u64) -> io::Result<()> {
     fallocate(fd, libc::FALLOC_FL_PUNCH_HOLE | libc::FALLOC_FL_KEEP_SIZE, len)

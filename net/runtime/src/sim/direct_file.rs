@@ -77,6 +77,11 @@ impl DirectFile {
         Ok(into)
     }
 
+    /// A simulated file system does not report reserved blocks.
+    pub async fn written_len(&self) -> u64 {
+        self.len
+    }
+
     pub fn len(&self) -> u64 {
         self.len
     }

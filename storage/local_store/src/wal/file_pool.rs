@@ -57,6 +57,8 @@ pub(crate) struct FilePool {
     released: Vec<WalFile>,
     to_delete: Vec<WalFile>,
     average_write_bytes: u64,
+    /// The current file is left as soon as the next one is ready.
+    is_leaving: bool,
     /// Number and offset where the next frame goes.
     pub number: u64,
     pub offset: u64,
@@ -84,6 +86,7 @@ impl FilePool {
             released: Vec::new(),
             to_delete: Vec::new(),
             average_write_bytes: 0,
+            is_leaving: false,
             number,
             offset,
         }
@@ -110,10 +113,8 @@ impl FilePool {
         if is_full && let Some(file) = self.open.get_mut(&self.number) {
             file.is_unwritten = false;
         }
-        if is_full
-            || (self.is_slow(self.number)
-                && self.get(self.number + 1).is_some_and(|it| !it.is_unwritten))
-        {
+        // Recovery does not look past an empty file.
+        if is_full || (self.is_leaving && start > 0 && self.open.contains_key(&(self.number + 1))) {
             self.move_to_next_file(pages(bytes));
             start = 0;
         }
@@ -126,20 +127,30 @@ impl FilePool {
         self.average_write_bytes >= LARGE_WRITE_BYTES
     }
 
-    fn is_slow(&self, number: u64) -> bool {
+    /// Whether small writes are meeting unwritten files, and there is time to prepare another.
+    pub fn has_slow_files(&self) -> bool {
+        let is_unwritten = |number| self.get(number).is_some_and(|file| file.is_unwritten);
         self.average_write_bytes < SMALL_WRITE_BYTES
-            && self.get(number).is_some_and(|file| file.is_unwritten)
+            && ((is_unwritten(self.number) && !self.is_leaving) || is_unwritten(self.number + 1))
+            && self.bytes_left_in_file() > self.planned[&self.number] / 4
     }
 
-    /// Records the size of a write. Returns whether the next file is now to be replaced.
-    pub fn count_write(&mut self, bytes: u64) -> bool {
+    /// Gives up those files if the disk `has_room` for others, and else uses them as they are.
+    pub fn replace_slow_files(&mut self, has_room: bool) {
+        if !has_room {
+            self.open.range_mut(self.number..).for_each(|(_, file)| file.is_unwritten = false);
+        } else if self.has_slow_files() {
+            self.is_leaving = self.open[&self.number].is_unwritten;
+            if self.get(self.number + 1).is_some_and(|file| file.is_unwritten) {
+                self.to_delete.extend(self.open.remove(&(self.number + 1)));
+            }
+        }
+    }
+
+    /// Records the size of a write.
+    pub fn count_write(&mut self, bytes: u64) {
         self.average_write_bytes =
             (self.average_write_bytes * (WRITE_WEIGHT - 1) + bytes) / WRITE_WEIGHT;
-        let is_replaced = self.is_slow(self.number + 1);
-        if is_replaced {
-            self.to_delete.extend(self.open.remove(&(self.number + 1)));
-        }
-        is_replaced
     }
 
     fn move_to_next_file(&mut self, bytes: u64) {
@@ -152,6 +163,7 @@ impl FilePool {
         }
         self.number = next;
         self.offset = 0;
+        self.is_leaving = false;
         self.plan_ahead();
     }
 

@@ -21,6 +21,9 @@ use super::{Wal, WalError, WalPosition};
 /// Pause before a file that could not be prepared (full disk) is tried again.
 const PREPARE_RETRY: Duration = Duration::from_secs(1);
 
+/// With space for fewer files, the stream gives up none that it has reserved.
+const FREE_FILES_MIN: u64 = 8;
+
 /// Name of the file that is being zeroed; recovery ignores it.
 pub(super) const UNFINISHED_FILE: &str = "new.tmp";
 
@@ -133,6 +136,11 @@ impl Wal {
 
     async fn prepare_one(&self) -> Result<bool, WalError> {
         let _guard = PreparingGuard::new(self);
+        if self.state.borrow().pool.has_slow_files() {
+            let wanted = FREE_FILES_MIN * self.options.file_bytes;
+            let has_room = fs::disk_space(&self.dir).await.is_ok_and(|it| it.available >= wanted);
+            self.state.borrow_mut().pool.replace_slow_files(has_room);
+        }
         self.delete_queued().await?;
         let preparation = self.state.borrow_mut().pool.next_preparation();
         let Some(preparation) = preparation else {

@@ -121,12 +121,10 @@ impl Wal {
                 continue;
             }
             let handle = DirectFile::open(&path, bytes, options.backend).await;
-            let handle = Some(Rc::new(handle.map_err(WalError::io("open", &path))?));
-            pool.adopt(
-                number,
-                WalFile { path, bytes, handle, is_unwritten: false },
-                reader.from.file,
-            );
+            let handle = handle.map_err(WalError::io("open", &path))?;
+            // A full file may end in a gap, where the next frame did not fit.
+            let is_unwritten = number >= end.file && handle.written_len().await < bytes - bytes / 4;
+            pool.adopt(number, WalFile::open(path, handle, is_unwritten), reader.from.file);
         }
         Ok(pool)
     }
@@ -294,7 +292,8 @@ impl Wal {
         state.stats.writes += 1;
         state.stats.frames += end.sequence - begin.sequence;
         state.stats.written_bytes += bytes;
-        if state.pool.count_write(bytes) {
+        state.pool.count_write(bytes);
+        if state.pool.has_slow_files() {
             self.supply.wake();
         }
         Ok(())

@@ -214,6 +214,16 @@ impl MirroredFile {
         }
     }
 
+    pub async fn written_len(&self) -> u64 {
+        let (descriptors, mut least) = (self.descriptors.borrow().clone(), self.direct_len.get());
+        for (_, descriptor) in descriptors {
+            if let Descriptor::Direct(file) = descriptor {
+                least = least.min(file.written_len().await);
+            }
+        }
+        least
+    }
+
     pub fn expect_small_commits(&self, commit: SmallCommit) {
         for (_, descriptor) in self.descriptors.borrow().iter() {
             if let Descriptor::Direct(file) = descriptor {
