@@ -110,7 +110,13 @@ where
         let peer = SocketAddr::new(peer.ip().to_canonical(), peer.port());
         let tls = self.authenticator.as_ref().and_then(|it| it.tls());
         let bytes = if tls.is_some() { TLS_CONNECTION_BYTES } else { CONNECTION_BYTES };
-        let applicant = Applicant { address: peer.ip(), bytes, origin: self.origin(&stream, peer) };
+        let protected = self.shard.options.protected_listener.as_deref();
+        let applicant = Applicant {
+            address: peer.ip(),
+            bytes,
+            origin: self.origin(&stream, peer),
+            is_on_inter_broker_listener: protected == Some(&*self.name),
+        };
         let admission = match self.limits.admit(applicant) {
             Ok(admission) => admission,
             Err(rejection) => return self.reject(&rejection, peer),
@@ -150,9 +156,8 @@ where
     }
 
     fn origin(&self, stream: &TcpStream, peer: SocketAddr) -> Origin {
-        let protected = self.shard.options.protected_listener.as_deref();
-        if self.entrance == Entrance::PeerPort || protected == Some(&*self.name) {
-            return Origin::ProtectedListener;
+        if self.entrance == Entrance::PeerPort {
+            return Origin::ControllerListener;
         }
         let is_local = peer.ip() == LOCAL_PEER.ip()
             || stream.local_addr().is_ok_and(|it| it.ip().to_canonical() == peer.ip());

@@ -79,8 +79,8 @@ impl Account {
     }
 
     /// The frame has arrived, but its request cannot start yet.
-    pub fn end_overdraft(&self) {
-        self.budget.end_overdraft(self.id);
+    pub fn offer_overdraft(&self) {
+        self.budget.offer_overdraft(self.id);
     }
 
     /// Transfers the already charged bytes of a complete request to a permit for its handler.
@@ -240,6 +240,19 @@ mod tests {
         assert_eq!(waits.each_ref().map(Wait::is_admitted), [false, false]);
         request.shrink(1_999);
         assert_eq!(waits.each_ref().map(Wait::is_admitted), [false, true]);
+    }
+
+    #[test]
+    fn oversized_frames_whose_requests_cannot_start_do_not_pile_up() {
+        let connect = shard();
+        let [first, second, third] = [1, 2, 3].map(&connect);
+        for blocked in [&first, &second] {
+            assert!(blocked.try_reserve(50_000));
+            blocked.offer_overdraft();
+        }
+        let waiting = wait(&third, 50_000, 0);
+        second.stop_reading();
+        assert!(waiting.is_admitted());
     }
 
     #[test]

@@ -6,8 +6,9 @@
 //! always get through.
 //!
 //! Invariants: no waiting frame could be admitted. Frames are admitted up to `1.5 * bytes_max`,
-//! counting running requests, and reads are small once other input takes `0.5 * bytes_max`. Owned
-//! by one shard. Source: Kafka's `queued.max.request.bytes` and its `MemoryPool`.
+//! counting running requests, plus at most two overdrafts. Reads are small once other input takes
+//! `0.5 * bytes_max`. Owned by one shard. Source: Kafka's `queued.max.request.bytes` and its
+//! `MemoryPool`.
 
 use std::{
     cell::{Cell, RefCell},
@@ -109,9 +110,10 @@ impl ByteBudget {
         true
     }
 
-    /// The connection's frame has arrived, so another one may overdraw.
-    pub fn end_overdraft(&self, connection: ConnectionId) {
-        if self.overdraft.get().is_some_and(|it| it.connection == connection) {
+    /// The connection's frame has arrived, so another one may overdraw. Not so if the other frames
+    /// fill the budget, or frames that cannot start would pile up without a bound.
+    pub fn offer_overdraft(&self, connection: ConnectionId) {
+        if self.room() > 0 && self.overdraft.get().is_some_and(|it| it.connection == connection) {
             self.overdraft.set(None);
             self.admit_waiters();
         }
@@ -124,7 +126,7 @@ impl ByteBudget {
             left => self.by_sender.borrow_mut().insert(claim.sender, left),
         };
         self.awaited_room_min.set(0);
-        self.end_overdraft(claim.connection);
+        self.overdraft.set(self.overdraft.get().filter(|it| it.connection != claim.connection));
         self.admit_waiters();
     }
 

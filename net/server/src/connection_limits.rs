@@ -253,7 +253,12 @@ mod tests {
     }
 
     fn client(last: u8) -> Applicant {
-        Applicant { address: ip(last), bytes: CONNECTION_BYTES, origin: Origin::Remote }
+        Applicant {
+            address: ip(last),
+            bytes: CONNECTION_BYTES,
+            origin: Origin::Remote,
+            is_on_inter_broker_listener: false,
+        }
     }
 
     fn change(limits: &ConnectionLimits, change: impl FnOnce(&mut ConnectionRules)) {
@@ -295,9 +300,18 @@ mod tests {
         assert_eq!(room(Origin::Remote), [0; 3]);
         assert_eq!(room(Origin::SameHost), [0, OPERATOR_CONNECTIONS, 0]);
         assert_eq!(
-            room(Origin::ProtectedListener),
+            room(Origin::ControllerListener),
             [OPERATOR_CONNECTIONS, OPERATOR_CONNECTIONS, 0]
         );
+    }
+
+    #[test]
+    fn applications_on_the_inter_broker_listener_leave_connections_for_the_nodes_own_host() {
+        let limits = ConnectionLimits::new(100, usize::MAX, []);
+        let held = [(1, Origin::Remote), (2, Origin::SameHost)].map(|(last, origin)| {
+            fill(&limits, Applicant { origin, is_on_inter_broker_listener: true, ..client(last) })
+        });
+        assert_eq!(held.map(|it| it.len()), [116, 16]);
     }
 
     #[test]

@@ -64,6 +64,9 @@ pub struct Applicant {
     pub address: IpAddr,
     pub bytes: usize,
     pub origin: Origin,
+    /// Its clients may take half of the operator's connections. By default that listener is the
+    /// one that applications use too.
+    pub is_on_inter_broker_listener: bool,
 }
 
 /// Decides whether a client may use the operator's connections.
@@ -72,8 +75,7 @@ pub enum Origin {
     Remote,
     /// It may, unless its address is what has filled the node.
     SameHost,
-    /// The inter-broker or the controller listener.
-    ProtectedListener,
+    ControllerListener,
 }
 
 /// The open connections of a node.
@@ -89,7 +91,7 @@ pub struct Census {
 impl ConnectionRules {
     /// Returns whether `new` takes one of the operator's connections.
     pub(crate) fn check(&self, open: &Census, new: Applicant) -> Result<bool, Rejection> {
-        let Applicant { address, bytes, origin } = new;
+        let Applicant { address, bytes, origin, is_on_inter_broker_listener } = new;
         let held = open.by_address.get(&address).copied().unwrap_or(0);
         let own_limit = self.overrides.get(&address).copied();
         let limit = own_limit.unwrap_or(self.per_address_max);
@@ -107,13 +109,13 @@ impl ConnectionRules {
         } else {
             return Ok(false);
         };
-        let is_operator = match origin {
-            Origin::Remote => false,
-            Origin::SameHost => 2 * held < open.total,
-            Origin::ProtectedListener => true,
+        let extra_max = match origin {
+            Origin::ControllerListener => OPERATOR_CONNECTIONS,
+            Origin::SameHost if 2 * held < open.total => OPERATOR_CONNECTIONS,
+            _ if is_on_inter_broker_listener => OPERATOR_CONNECTIONS / 2,
+            Origin::SameHost | Origin::Remote => 0,
         };
-        let has_room = held < limit && open.of_operator < OPERATOR_CONNECTIONS;
-        if is_operator && has_room { Ok(true) } else { Err(rejection) }
+        if held < limit && open.of_operator < extra_max { Ok(true) } else { Err(rejection) }
     }
 
     /// How many connections fit, if further ones are like the open ones.

@@ -210,13 +210,16 @@ where
             poll_fn(|_| match self.has_room_for_request(pipelining) {
                 true => Poll::Ready(()),
                 false => {
-                    self.account.end_overdraft();
+                    self.account.offer_overdraft();
                     Poll::Pending
                 }
             })
             .await;
-            let Some(until) = self.connection.info.activity.borrow().muted_until else { return };
-            self.account.end_overdraft();
+            // A frame that was admitted before the mute would keep its memory from other clients.
+            let muted_until = self.connection.info.activity.borrow().muted_until;
+            let Some(until) = muted_until.filter(|_| !self.account.has_reservation()) else {
+                return;
+            };
             // Boxed to keep the future of every connection small.
             Box::pin(self.wait_out_mute(until)).await;
         }

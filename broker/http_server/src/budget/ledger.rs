@@ -87,6 +87,8 @@ pub(super) struct Ledger {
     holders: HashMap<u64, Holder>,
     accounts: HashMap<Arc<str>, Account>,
     overdrawn: Option<u64>,
+    /// Apart from `overdrawn`, which a slow upload would keep from the requests that need it to end.
+    overdrawn_upload: Option<u64>,
     /// Holders that wait for more and may overdraw. Ids grow, so the oldest comes first.
     queue: BTreeSet<u64>,
     stalls: BTreeSet<(Instant, u64)>,
@@ -102,7 +104,9 @@ impl Ledger {
     }
 
     pub fn total(&self) -> usize {
-        self.counted + self.overdrawn.map_or(0, |id| self.holders[&id].overdraft)
+        let overdraft = |id: Option<u64>| id.map_or(0, |id| self.holders[&id].overdraft);
+        let upload = self.overdrawn_upload.filter(|it| Some(*it) != self.overdrawn);
+        self.counted + overdraft(self.overdrawn) + overdraft(upload)
     }
 
     pub fn open(&mut self, owners: Vec<Owner>) -> u64 {
@@ -170,6 +174,10 @@ impl Ledger {
         if self.try_upload(upload, now) {
             return Ok(false);
         }
+        if self.may_overdraw(upload) {
+            self.begin_upload(upload, length);
+            return Ok(false);
+        }
         // Each connection stands for a `floor` of the capacity. Waiters may take half of them.
         let has_room = (self.uploads.oldest_first().len() + 1) * floor <= self.capacity / 2;
         if !has_room || !(self.awaits_uploads() || self.may_queue(id)) {
@@ -198,36 +206,57 @@ impl Ledger {
         let waiting: Vec<_> = self.uploads.in_serving_order().map(|(at, it)| (*at, *it)).collect();
         for (ticket, upload) in waiting {
             if self.try_upload(upload, now) {
-                self.uploads.remove(ticket);
-                self.holder(upload.id).wake.notify_one();
+                self.dequeue(ticket, upload);
             }
+        }
+        if let Some((ticket, upload)) = self.next_to_overdraw() {
+            self.begin_upload(upload, upload.length);
+            self.dequeue(ticket, upload);
         }
     }
 
-    fn try_upload(&mut self, Upload { id, floor, length }: Upload, now: Instant) -> bool {
-        loop {
-            let client = self.holders[&id].owners.last().and_then(|it| self.accounts.get(&it.name));
-            let room = room_to_admit(floor + length, client.map_or(0, |it| it.arriving));
-            if self.fits(id, room, Purpose::Start) {
-                self.count(id, floor + length);
-                break;
-            }
-            // A slow upload would keep the overdraft from the requests that need it to end.
-            let is_free =
-                self.overdrawn.is_none() && self.queue.is_empty() && !self.awaits_uploads();
-            if is_free && self.fits(id, floor, Purpose::Start) {
-                self.count(id, floor);
-                (self.overdrawn, self.holder(id).overdraft) = (Some(id), length);
-                break;
-            }
+    fn dequeue(&mut self, ticket: Ticket, upload: Upload) {
+        self.uploads.remove(ticket);
+        self.holder(upload.id).wake.notify_one();
+    }
+
+    /// The oldest upload of the clients that hold least. Smaller uploads would otherwise take all
+    /// freed memory for as long as they keep coming.
+    fn next_to_overdraw(&self) -> Option<(Ticket, Upload)> {
+        let candidates = self.uploads.oldest_first().filter(|(_, it)| self.may_overdraw(**it));
+        candidates.map(|(at, it)| (*at, *it)).min_by_key(|(_, it)| self.arriving_from_client(it.id))
+    }
+
+    fn may_overdraw(&self, upload: Upload) -> bool {
+        self.overdrawn_upload.is_none() && self.fits(upload.id, upload.floor, Purpose::Start)
+    }
+
+    fn arriving_from_client(&self, id: u64) -> usize {
+        let client = self.holders[&id].owners.last().and_then(|it| self.accounts.get(&it.name));
+        client.map_or(0, |it| it.arriving)
+    }
+
+    fn try_upload(&mut self, upload: Upload, now: Instant) -> bool {
+        let Upload { id, floor, length } = upload;
+        let room = |ledger: &Ledger| room_to_admit(floor + length, ledger.arriving_from_client(id));
+        while !self.fits(id, room(self), Purpose::Start) {
             if !self.evict_for(id, now) {
                 return false;
             }
         }
-        (self.holder(id).floor, self.holder(id).arriving) = (floor, length);
+        self.begin_upload(upload, 0);
+        true
+    }
+
+    fn begin_upload(&mut self, Upload { id, floor, length }: Upload, overdraft: usize) {
+        self.count(id, floor + length - overdraft);
+        if overdraft > 0 {
+            self.overdrawn_upload = Some(id);
+        }
+        let holder = self.holder(id);
+        (holder.floor, holder.arriving, holder.overdraft) = (floor, length, overdraft);
         self.arriving += length;
         self.post(id, |account| account.arriving += length);
-        true
     }
 
     fn fits(&self, id: u64, bytes: usize, purpose: Purpose) -> bool {
@@ -265,6 +294,7 @@ impl Ledger {
         let arrived = std::mem::take(&mut holder.arriving);
         if holder.overdraft == 0 {
             self.overdrawn.take_if(|it| *it == id);
+            self.overdrawn_upload.take_if(|it| *it == id);
         }
         self.counted -= freed;
         self.arriving -= arrived;
@@ -362,17 +392,17 @@ mod tests {
 
     #[test]
     fn uploads_wait_in_order_and_leave_room_for_smaller_ones_and_other_clients() {
-        let mut ledger = Ledger::new(9000);
+        let mut ledger = Ledger::new(9090);
         let (waiting, admitted): (Vec<_>, Vec<_>) =
             (0..200).map(|_| upload(&mut ledger, "a", 190)).partition(|it| it.1);
-        assert_eq!((admitted.len(), ledger.total()), (26, 26 * 200));
+        assert_eq!((admitted.len(), ledger.total()), (27, 27 * 200));
         for (client, length) in [("a", 40), ("b", 190)] {
             let (id, waits) = upload(&mut ledger, client, length);
             assert!(!waits);
             ledger.close(id);
         }
         admitted.iter().for_each(|it| grow(&mut ledger, it.0, 190, Input).unwrap());
-        assert_eq!(ledger.total(), 26 * 200, "an admitted body needs nothing more");
+        assert_eq!(ledger.total(), 27 * 200, "an admitted body needs nothing more");
         ledger.end_wait(waiting[0].0);
         ledger.close(admitted[0].0);
         assert!(upload(&mut ledger, "a", 190).1, "a newcomer does not overtake");
@@ -387,6 +417,22 @@ mod tests {
         ledger.set_stall(first.0, Some((now, Arc::default())));
         ledger.admit_waiting(now);
         assert_eq!((ledger.holder(second.0).arriving, ledger.total()), (5000, 5010));
+    }
+
+    #[test]
+    fn a_large_upload_gets_its_turn_among_smaller_ones_and_keeps_none_from_ending() {
+        let mut ledger = Ledger::new(9000);
+        let small: Vec<_> = (0..100).map(|_| upload(&mut ledger, "a", 190)).collect();
+        let (large, waits) = upload(&mut ledger, "b", 2000);
+        assert!(waits);
+        for (id, _) in small.iter().filter(|it| !it.1) {
+            ledger.close(*id);
+            ledger.admit_waiting(Instant::now());
+        }
+        assert_eq!(ledger.holder(large).arriving, 2000);
+        let (next, before) = (small.iter().find(|it| it.1).unwrap().0, ledger.total());
+        grow(&mut ledger, next, 20_200, Work).unwrap();
+        assert_eq!(ledger.total(), before + 20_000);
     }
 
     #[test]

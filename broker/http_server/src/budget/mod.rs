@@ -5,7 +5,8 @@
 //! - An [`Owner`], such as a topic or a client, may hold a multiple of what is free. So it can use
 //!   most of an idle budget, but never all of it.
 //! - Requests that hold memory and wait for more cannot deadlock: one reservation at a time, the
-//!   oldest that waits, may overdraw the budget. Memory is bounded by the capacity plus one request.
+//!   oldest that waits, may overdraw the budget. So may one upload, so that a body of any length
+//!   gets its turn. Memory is bounded by the capacity plus one request and one body.
 //! - A client that stalls keeps its memory only while no other client needs it.
 
 mod ledger;

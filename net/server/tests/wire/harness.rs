@@ -39,6 +39,8 @@ pub enum Api {
     UntilGone,
     /// Echoes, and stores its waker in `left_waker`.
     KeepWaker,
+    /// Like `Mute`, but may overlap.
+    OverlapAndMute,
     /// Echoes; has the key of ApiVersions, which is allowed before the login.
     Versions = 18,
 }
@@ -80,7 +82,8 @@ impl Gated {
 
 impl Service for Gated {
     fn pipelining(&self, api_key: i16) -> Pipelining {
-        if api_key == Api::Overlap as i16 { Pipelining::Overlap } else { Pipelining::Barrier }
+        let overlaps = [Api::Overlap as i16, Api::OverlapAndMute as i16].contains(&api_key);
+        if overlaps { Pipelining::Overlap } else { Pipelining::Barrier }
     }
 
     fn may_move(&self) -> bool {
@@ -123,7 +126,7 @@ impl Service for Gated {
             let bytes = body.get_u32() as usize;
             self.cache.replace(Bytes::from(vec![7; bytes]));
             Reply::segments(vec![head(id, bytes), self.cache.borrow().clone()])
-        } else if key == Api::Mute as i16 {
+        } else if key == Api::Mute as i16 || key == Api::OverlapAndMute as i16 {
             let mute = Duration::from_millis(body.clone().get_u32().into());
             Reply::segments(vec![head(id, body.len()), body]).then_mute(mute)
         } else {

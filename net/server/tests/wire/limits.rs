@@ -244,3 +244,24 @@ fn stuck_frames_that_fill_the_budget_block_large_requests_briefly_and_small_ones
         }
     });
 }
+
+#[test]
+fn a_frame_that_was_admitted_before_a_mute_does_not_hold_its_memory_through_it() {
+    block_on(async {
+        let fixture = Fixture::open();
+        let mut client = fixture.client().await;
+        fixture.service.close_gate(1);
+        client.send(Api::OverlapAndMute, 1, &u32::MAX.to_be_bytes()).await;
+        let large = request(Api::Overlap, 2, &[1; 40 << 10]);
+        client.send_raw(&large[..20 << 10]).await;
+        until("it is admitted", || fixture.counters.request_bytes.get() > 40 << 10).await;
+        fixture.service.open(1);
+        client.expect(&[1]).await;
+        let next = request(Api::Overlap, 3, b"");
+        client.send_raw(&[&large[20 << 10..], &next].concat()).await;
+        let held = || fixture.counters.request_bytes.get();
+        until("only the next request waits", || held() == next.len() as u64).await;
+        client.expect(&[2]).await;
+        assert_eq!(fixture.service.started(), [1, 2]);
+    });
+}
