@@ -110,7 +110,8 @@ impl<'a> Iterator for LooseEvents<'a> {
     fn next(&mut self) -> Option<&'a [u8]> {
         let rest = self.skip_separators()?;
         let length = if std::mem::take(&mut self.expects_element) || rest[0] == b'{' {
-            self.balance(rest).unwrap_or_else(|lines_end| self.parse().unwrap_or(lines_end))
+            // A shorter value is a fragment, and its rest would be scanned again.
+            self.balance(rest).unwrap_or_else(|lines_end| self.parse().unwrap_or(0).max(lines_end))
         } else {
             let value = self.parse_unless_prose();
             let lines_end = || (0..rest.len()).find(|at| self.ends_lines(rest, *at));
@@ -163,6 +164,12 @@ mod tests {
         for body in ["[{},{\"a\":NaN},{}]", "{}{\"a\":NaN}{}", "[\n {},\n {\"a\":NaN},\n {}"] {
             assert_eq!(items(body), ["{}", "{\"a\":NaN}", "{}"]);
         }
+    }
+
+    #[test]
+    fn an_element_that_never_closes_is_one_item_even_if_it_starts_with_a_value() {
+        let bad = "1[{},".repeat(1000);
+        assert_eq!(items(&format!("[{{}},{bad}\n{{}}")), ["{}", &bad, "{}"]);
     }
 
     #[test]
