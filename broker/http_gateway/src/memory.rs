@@ -8,7 +8,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use context::{GatewayMetrics, NodeContext};
-use http_server::{Body, Budget, Caller, Method, Owner, Request, Reservation, Version};
+use http_server::{Body, Budget, Caller, Method, Owner, Request, Reservation};
 use security::Identity;
 use tokio::time::timeout;
 
@@ -22,9 +22,6 @@ const BODY_BYTES_MAX: usize = 16 << 20;
 const BODY_LIMIT_BYTES_MIN: usize = 2 << 20;
 /// Short enough to leave most of an SDK's timeout of 10 s, and longer than a client may stall.
 const WAIT_MAX: Duration = Duration::from_secs(3);
-/// An unread body of HTTP/2 takes up its connection's window. It gives up before the admitted bodies
-/// of that connection count as stalled, and its rejection stops the upload at once.
-const HTTP2_UPLOAD_WAIT_MAX: Duration = Duration::from_secs(1);
 
 /// What the buffers of all connections may take besides the budget.
 const CONNECTIONS_PERCENT: usize = 4;
@@ -117,21 +114,15 @@ impl Memory {
         let length = length.and_then(|it| usize::try_from(it).ok()).filter(|it| large.contains(it));
         let memory = self.reservation(caller, access);
         match length.filter(|_| head.method() != Method::GET) {
-            Some(length) => self.admit_upload(&memory, head, length).await?,
+            Some(length) => self.admit_upload(&memory, body, length).await?,
             None => memory.admit(self.request_bytes).await?,
         }
         memory.grow(HEAD_BYTES)?;
         Ok(memory)
     }
 
-    async fn admit_upload(
-        &self,
-        memory: &Reservation,
-        head: &Request,
-        length: usize,
-    ) -> Result<()> {
-        let wait_max = (head.version() == Version::HTTP_2).then_some(HTTP2_UPLOAD_WAIT_MAX);
-        let mut admission = pin!(memory.admit_upload(self.request_bytes, length, wait_max));
+    async fn admit_upload(&self, memory: &Reservation, body: &Body, length: usize) -> Result<()> {
+        let mut admission = pin!(body.wait_unread(memory.admit_upload(self.request_bytes, length)));
         loop {
             match timeout(WAIT_MAX, admission.as_mut()).await {
                 Ok(result) => return Ok(result?),

@@ -104,6 +104,24 @@ impl Body {
         Ok(first)
     }
 
+    /// Awaits `admission`, unless HTTP/2 drops the unread body first. The client can then repeat its
+    /// request at once, and does not wait for a turn that it cannot use.
+    pub async fn wait_unread(
+        &self,
+        admission: impl Future<Output = Result<(), Shortage>>,
+    ) -> Result<(), BodyError> {
+        let dropped = async {
+            match &self.0.incoming.lock().await.0 {
+                Incoming::Http1(_) => std::future::pending().await,
+                Incoming::Http2(unread) => unread.failure().await,
+            }
+        };
+        match select(pin!(admission), pin!(dropped)).await {
+            Either::Left((admitted, _)) => admitted.map_err(BodyError::NoMemory),
+            Either::Right((error, _)) => Err(error),
+        }
+    }
+
     /// A reader that holds up to `bytes_max` at a time, and adds them to `memory`.
     pub fn reader(&self, memory: &Arc<Reservation>, bytes_max: usize) -> BodyReader {
         BodyReader {
@@ -131,6 +149,9 @@ impl Body {
             return Err(BodyError::TooLarge(bytes_max));
         }
         let _transferring = self.0.activity.enter(Stage::Transferring);
+        if let Incoming::Http2(unread) = &self.0.incoming.lock().await.0 {
+            unread.begin_whole_read();
+        }
         let mut reader = BodyReader { free_bytes, ..self.reader(memory, bytes_max) };
         while reader.read(None).await? != Arrival::End {}
         reader.bytes.shrink_to_fit();

@@ -50,7 +50,7 @@ pub use broker::{Broker, Caller, Denied};
 pub use budget::{Budget, Charge, Owner, Reservation, Shortage};
 pub use bytes::Bytes;
 pub use cross_site::{Hosts, header_text, is_same_origin};
-pub use hyper::{Method, StatusCode, Version, header};
+pub use hyper::{Method, StatusCode, header};
 pub use in_process::{Respond, ShardChannel};
 pub use limits::Limits;
 pub use login::LoginError;

@@ -60,14 +60,9 @@ impl Reservation {
 
     /// Like [`Reservation::admit`], and also reserves the `length` of the body until it has arrived.
     ///
-    /// While other uploads hold the memory, the wait outlasts the budget's limit, up to `wait_max`.
+    /// While other uploads hold the memory, the wait outlasts the budget's limit.
     /// A client of HTTP/1 sends its whole body before it reads a rejection, and then sends it again.
-    pub async fn admit_upload(
-        &self,
-        floor: usize,
-        length: usize,
-        wait_max: Option<Duration>,
-    ) -> Result<(), Shortage> {
+    pub async fn admit_upload(&self, floor: usize, length: usize) -> Result<(), Shortage> {
         let (budget, id, began) = (&self.budget, self.id, Instant::now());
         if !budget.change(|it| it.submit(Upload { id, floor, length }, began))? {
             return Ok(());
@@ -86,7 +81,7 @@ impl Reservation {
                 if ledger.awaits_uploads() {
                     deadline = now + budget.wait_max;
                 }
-                let is_over = now >= deadline.min(began + wait_max.unwrap_or(ADMISSION_WAIT_MAX));
+                let is_over = now >= deadline.min(began + ADMISSION_WAIT_MAX);
                 is_over.then(|| Err(ledger.shortage(id, length)))
             });
             if let Some(outcome) = outcome {

@@ -6,11 +6,12 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::time::Duration;
 
+use futures_util::FutureExt;
 use tokio::sync::Semaphore;
 
 use super::windows::STREAM_WINDOW_BYTES_MIN as WINDOW;
 use crate::server::Site;
-use crate::{Body, Budget, Limits, Request, Response, Service, StatusCode};
+use crate::{Arrival, Body, Budget, Limits, Request, Response, Service, StatusCode};
 
 const DATA: u8 = 0;
 const HEADERS: u8 = 1;
@@ -19,17 +20,26 @@ const PING: u8 = 6;
 const GOAWAY: u8 = 7;
 const CAPACITY: usize = 2 << 20;
 
-/// Responds with the length of a body, or the status of its error. `/wait` first needs a permit.
+/// Responds with the length of a body, or the status of its error. `/wait` first needs a permit,
+/// and `/stream` is read in parts.
 struct Lengths(Arc<Semaphore>);
 
 impl Service for Lengths {
     async fn respond(&self, head: Request, body: Body) -> Response {
-        if head.uri().path() == "/wait" {
-            drop(self.0.acquire().await);
-        }
         let memory = Budget::new(0, Duration::ZERO, drop).reservation(Vec::new());
-        let read = body.collect(&memory, usize::MAX, usize::MAX).await;
-        let number = read.map_or_else(|error| error.status().as_u16().into(), |it| it.len());
+        let read = async {
+            match head.uri().path() {
+                "/wait" => body.wait_unread(self.0.acquire().map(|_| Ok(()))).await?,
+                "/stream" => {
+                    let mut reader = body.reader(&memory, usize::MAX);
+                    while reader.read(None).await? != Arrival::End {}
+                    return Ok(reader.bytes().len());
+                }
+                _ => {}
+            }
+            body.collect(&memory, usize::MAX, usize::MAX).await.map(|it| it.len())
+        };
+        let number = read.await.unwrap_or_else(|error| error.status().as_u16().into());
         Response::new(number.to_string().into())
     }
 
@@ -136,13 +146,21 @@ fn waiting_bodies_are_counted_and_block_no_other_and_one_without_memory_is_rejec
     client.upload(1, WINDOW);
     client.post(3, "/wait", "a/b", 4 * WINDOW);
     client.post(5, "/wait", "a/b", 8 * WINDOW);
+    assert_eq!(client.result(), 503, "a dropped body does not wait for its turn");
     client.upload(7, WINDOW);
     assert_eq!(client.windows, [WINDOW, 1 << 20, WINDOW]);
     assert!((3 * WINDOW..4 * WINDOW).contains(&client.used_bytes.load(Relaxed)));
     client.permits.add_permits(1);
-    let mut results = [client.result(), client.result()];
-    results.sort_unstable();
-    assert_eq!((results, client.used_bytes.load(Relaxed)), ([503, 4 * WINDOW], 0));
+    assert_eq!((client.result(), client.used_bytes.load(Relaxed)), (4 * WINDOW, 0));
+}
+
+#[test]
+fn a_stream_keeps_the_window_that_its_reader_can_pause_without_memory() {
+    let mut client = Client::connect();
+    client.post(1, "/stream", "a/b", WINDOW);
+    assert_eq!(client.result(), WINDOW);
+    client.upload(3, 1);
+    assert_eq!(client.windows, [WINDOW]);
 }
 
 #[test]

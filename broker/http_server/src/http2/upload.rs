@@ -4,6 +4,7 @@
 
 use std::cell::RefCell;
 use std::collections::VecDeque;
+use std::future::poll_fn;
 use std::rc::Rc;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::{Context, Poll};
@@ -24,6 +25,7 @@ struct Queue {
     bytes: usize,
     /// What the reader has taken, and the client may not replace yet.
     taken_bytes: usize,
+    is_read_whole: bool,
     end: Option<Result<(), BodyError>>,
     reader: AtomicWaker,
     upload: AtomicWaker,
@@ -59,6 +61,22 @@ pub(crate) struct Unread {
 }
 
 impl Unread {
+    /// Lets this body grow the windows. The reader of a stream must not: it pauses to slow its client
+    /// down, and all that a larger window lets in would then need memory.
+    pub fn begin_whole_read(&self) {
+        lock(&self.queue).is_read_whole = true;
+    }
+
+    /// Waits until the body is dropped or reset, and reads nothing.
+    pub async fn failure(&self) -> BodyError {
+        poll_fn(|cx| {
+            let queue = lock(&self.queue);
+            queue.reader.register(cx.waker());
+            queue.end.and_then(Result::err).map_or(Poll::Pending, Poll::Ready)
+        })
+        .await
+    }
+
     pub fn poll_piece(&self, cx: &Context<'_>) -> Poll<Option<Result<Bytes, BodyError>>> {
         let mut queue = lock(&self.queue);
         let Some(piece) = queue.pieces.pop_front() else {
@@ -128,7 +146,7 @@ impl Upload {
             self.source = None;
         } else if queue.bytes > windows.stream_bytes() / 2 + PIECE_BYTES_MAX {
             self.prompt_bytes = 0;
-        } else if taken_bytes > 0 {
+        } else if taken_bytes > 0 && queue.is_read_whole {
             self.prompt_bytes += taken_bytes;
             windows.note_prompt_read(self.prompt_bytes);
         }

@@ -3,7 +3,7 @@
 //! A window costs nothing while handlers read what arrives. Only bytes that have arrived and are
 //! unread take memory, so the budget counts those: `unread <= FREE_BYTES + reserved`.
 //!
-//! The streams' window grows while large bodies are read promptly, and falls to its minimum when
+//! The streams' window grows while whole bodies are read promptly, and falls to its minimum when
 //! unread bytes find no memory. The connection's window never closes, or requests that wait for
 //! memory would stall those that have it.
 
