@@ -3,7 +3,7 @@
 
 use std::pin::pin;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -17,6 +17,7 @@ use tokio::time::{Instant, timeout, timeout_at};
 
 use crate::activity::{Activity, Stage};
 use crate::budget::{Reservation, Shortage};
+use crate::http2::Turns;
 use crate::incoming::Incoming;
 
 /// How long the rest of an oversized body is discarded. Most clients read the response only after
@@ -62,6 +63,8 @@ struct Shared {
     /// With the bytes that [`Body::peek`] has taken from it.
     incoming: Mutex<(Incoming, Vec<u8>)>,
     length: Option<u64>,
+    /// With HTTP/2, the bytes of all bodies on the connection.
+    connection_bytes: Option<Arc<AtomicUsize>>,
     activity: Arc<Activity>,
     /// Set if a body may take any time, as long as it pauses for less than this.
     silence_max: Option<Duration>,
@@ -77,6 +80,10 @@ impl Body {
     ) -> Body {
         Body(Arc::new(Shared {
             length: incoming.size_hint().exact(),
+            connection_bytes: match &incoming {
+                Incoming::Http1(_) => None,
+                Incoming::Http2(unread) => Some(unread.connection_bytes.clone()),
+            },
             incoming: Mutex::new((incoming, Vec::new())),
             activity: activity.clone(),
             silence_max,
@@ -131,6 +138,7 @@ impl Body {
             free_bytes: 0,
             bytes_max,
             progress: Progress::new(Instant::now(), 0),
+            turns: self.0.connection_bytes.clone().map(|it| Turns::new(it, Instant::now())),
             last_piece: Instant::now(),
             wait_left: memory.wait_max(),
             evicted: Arc::default(),
@@ -213,6 +221,7 @@ pub struct BodyReader {
     bytes_max: usize,
     /// The time that the client was made to wait does not count.
     progress: Progress<Instant>,
+    turns: Option<Turns>,
     last_piece: Instant,
     /// For all pieces of `bytes` together, or their waits would add up without a bound.
     wait_left: Duration,
@@ -249,15 +258,30 @@ impl BodyReader {
         until: Option<Instant>,
     ) -> Result<Result<Bytes, Arrival>, BodyError> {
         let is_at_rest = until.is_some() && self.bytes.is_empty();
-        if !is_at_rest && self.memory.bytes() > 0 {
-            self.memory.expect_client_by(self.progress.at + STALL_TIME_MAX, &self.evicted);
-        }
-        let piece = self.next_piece(until).await;
+        let piece = match !is_at_rest && self.memory.bytes() > 0 {
+            true => self.next_piece_unless_stalled(until).await,
+            false => self.next_piece(until).await,
+        };
         self.memory.end_dependence();
         if is_at_rest {
             self.progress = Progress::new(Instant::now(), 0);
         }
         piece.inspect_err(|_| self.body.abandon())
+    }
+
+    async fn next_piece_unless_stalled(
+        &mut self,
+        until: Option<Instant>,
+    ) -> Result<Result<Bytes, Arrival>, BodyError> {
+        while let Some(turns) = &mut self.turns {
+            let step = turns.last_step(self.progress.at, self.bytes.capacity(), Instant::now());
+            self.memory.expect_client_by(step + STALL_TIME_MAX, &self.evicted);
+            if let Ok(piece) = timeout(STALL_TIME_MAX / 4, self.next_piece(until)).await {
+                return piece;
+            }
+        }
+        self.memory.expect_client_by(self.progress.at + STALL_TIME_MAX, &self.evicted);
+        self.next_piece(until).await
     }
 
     async fn next_piece(

@@ -7,8 +7,10 @@ mod input;
 mod stream;
 #[cfg(test)]
 mod tests;
+mod turns;
 mod upload;
 mod windows;
 
 pub(crate) use connection::{GRPC_AGE_MAX, serve};
+pub(crate) use turns::Turns;
 pub(crate) use upload::Unread;

@@ -6,6 +6,7 @@ use std::cell::RefCell;
 use std::collections::VecDeque;
 use std::future::poll_fn;
 use std::rc::Rc;
+use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::{Context, Poll};
 
@@ -57,6 +58,8 @@ fn lock(queue: &Mutex<Queue>) -> MutexGuard<'_, Queue> {
 pub(crate) struct Unread {
     /// The length that the request has declared.
     pub length: Option<u64>,
+    /// The bytes of all bodies that have arrived on the connection.
+    pub connection_bytes: Arc<AtomicUsize>,
     queue: Arc<Mutex<Queue>>,
 }
 
@@ -109,7 +112,9 @@ impl Upload {
         windows: Rc<RefCell<Windows>>,
     ) -> (Upload, Unread) {
         let length = length.or(source.is_end_stream().then_some(0));
-        let (source, unread) = (Some(source), Unread { length, queue: Arc::default() });
+        let connection_bytes = windows.borrow().arrived_bytes.clone();
+        let (source, unread) =
+            (Some(source), Unread { length, connection_bytes, queue: Arc::default() });
         let queue = unread.queue.clone();
         (Upload { source, queue, windows, held_bytes: 0, prompt_bytes: 0 }, unread)
     }
@@ -121,7 +126,10 @@ impl Upload {
             && let Some(Poll::Ready(next)) = self.source.as_mut().map(|it| it.poll_data(cx))
         {
             match next {
-                Some(Ok(data)) => queue.push(&data),
+                Some(Ok(data)) => {
+                    self.windows.borrow().arrived_bytes.fetch_add(data.len(), Relaxed);
+                    queue.push(&data);
+                }
                 Some(Err(_)) => queue.fail(BodyError::Incomplete),
                 None => queue.end = Some(Ok(())),
             }

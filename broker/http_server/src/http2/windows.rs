@@ -8,6 +8,7 @@
 //! memory would stall those that have it.
 
 use std::sync::Arc;
+use std::sync::atomic::AtomicUsize;
 
 use crate::budget::{Budget, Owner, Reservation, Shortage};
 
@@ -20,6 +21,8 @@ const FREE_BYTES: usize = STREAM_WINDOW_BYTES_MIN;
 const STEP_BYTES: usize = 64 << 10;
 
 pub(super) struct Windows {
+    /// The bytes of all bodies so far.
+    pub arrived_bytes: Arc<AtomicUsize>,
     budget: Arc<Budget>,
     stream_bytes: usize,
     stream_bytes_max: usize,
@@ -31,6 +34,7 @@ pub(super) struct Windows {
 impl Windows {
     pub fn new(budget: &Arc<Budget>, body_bytes_max: usize) -> Windows {
         Windows {
+            arrived_bytes: Arc::default(),
             budget: budget.clone(),
             stream_bytes: STREAM_WINDOW_BYTES_MIN,
             stream_bytes_max: body_bytes_max.max(STREAM_WINDOW_BYTES_MIN),
