@@ -11,6 +11,9 @@ use super::disk::Disk;
 /// How often an operation that hangs checks whether the disk has returned.
 const HANG_POLL_INTERVAL: Duration = Duration::from_millis(50);
 
+/// A sync with more time left ends early if the disk recovers.
+const SLOW_SYNC_MIN: Duration = Duration::from_secs(1);
+
 /// How a node's disk behaves. The default is a healthy disk that forgets unsynced data when the
 /// power is cut.
 #[derive(Clone, Debug)]
@@ -138,6 +141,17 @@ pub(super) fn matches(pattern: &str, path: &str) -> bool {
         rest = &rest[at + part.len()..];
     }
     rest.ends_with(last)
+}
+
+/// Waits for most of a very slow sync, and returns the nanoseconds that are left. Disks that recover
+/// together thus do so at the same time, whenever their syncs began.
+pub(super) async fn wait_while_slow(disk: &RefCell<Disk>, sync_ns: u64) -> u64 {
+    let mut left = Duration::from_nanos(sync_ns);
+    while left > SLOW_SYNC_MIN {
+        crate::time::sleep(HANG_POLL_INTERVAL).await;
+        left = (left - HANG_POLL_INTERVAL).min(disk.borrow().faults().sync.end);
+    }
+    left.as_nanos() as u64
 }
 
 #[cfg(test)]

@@ -46,7 +46,7 @@ pub(super) async fn operate(
     path: &Path,
     detail: u64,
 ) -> io::Result<()> {
-    let (time, failure) = {
+    let (time, stall, failure) = {
         let kernel = Kernel::current();
         let fact =
             path.as_os_str().as_encoded_bytes().iter().fold(detail, |h, &b| mix(h ^ u64::from(b)));
@@ -65,18 +65,21 @@ pub(super) async fn operate(
             DiskOperation::Name => (faults.write, 0.0),
         };
         let range = range.start.as_nanos() as u64..range.end.as_nanos() as u64;
-        let mut time = kernel.rng.borrow_mut().within(&range);
-        if kernel.chance(faults.stall) {
-            time += faults.stall_time.as_nanos() as u64;
-        }
+        let time = kernel.rng.borrow_mut().within(&range);
+        let stall =
+            if kernel.chance(faults.stall) { faults.stall_time.as_nanos() as u64 } else { 0 };
         let failure = if kernel.chance(error) {
             Err(io::Error::other(format!("simulated failure of {operation:?}")))
         } else {
             disk.apply_rules(operation, path)
         };
-        (time, failure)
+        (time, stall, failure)
     };
-    super::time::sleep_until(super::time::now_ns() + time).await;
+    let time = match operation == DiskOperation::Sync {
+        true => super::disk_faults::wait_while_slow(disk, time).await,
+        false => time,
+    };
+    super::time::sleep_until(super::time::now_ns() + time + stall).await;
     super::disk_faults::wait_while_hung(disk, path).await;
     failure
 }
