@@ -102,6 +102,13 @@ fn aborted_records_stay_hidden_after_the_index_files_are_removed() {
         let node = Node::start(data.path(), 1, &[]);
         assert_eq!(read_committed(node.connect(), 0), (committed.clone(), 70, ErrorCode::None));
         assert!(node.stop().success());
+        // Only a read that begins within a segment needs its offset index.
+        let node = Node::start(data.path(), 1, &[]);
+        for offset in [55, 35, 15] {
+            let later = committed.iter().copied().filter(|it| *it >= offset).collect();
+            assert_eq!(read_committed(node.connect(), offset), (later, 70, ErrorCode::None));
+        }
+        assert!(node.stop().success());
         for extension in ["index", "timeindex", "txnindex"] {
             assert!(segments.iter().all(|it| it.with_extension(extension).exists()), "{extension}");
         }
