@@ -22,5 +22,7 @@ mod surplus;
 mod sync_together;
 mod transactions;
 mod wal_crash;
+#[cfg(simulation)]
+mod wal_files;
 mod wal_packing;
 mod wal_staging;

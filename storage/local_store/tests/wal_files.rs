@@ -1,0 +1,103 @@
+//! How a stream creates and replaces its files, on a simulated disk.
+
+use std::path::Path;
+use std::rc::Rc;
+use std::time::Duration;
+
+use local_store::wal::{
+    FrameBuilder, FrameTag, ReplayPoint, Wal, WalOptions, WalPosition, WalReader,
+};
+use runtime::fs::WriteBackend;
+
+use crate::simulated_disk::on_a_disk;
+
+/// A stream whose first file of 4 MiB is followed by one of 8.
+async fn new_wal() -> Rc<Wal> {
+    Wal::create(Path::new("/wal"), WalOptions::default()).await.unwrap()
+}
+
+/// Writes `frames` frames of 256 KiB, at 25 MB/s.
+async fn write_frames(wal: &Wal, frames: usize) {
+    for _ in 0..frames {
+        wal.seal(FrameBuilder::copy_of(&[1; 255 << 10], None), FrameTag::default()).unwrap();
+        wal.write_queued().await.unwrap();
+        runtime::time::sleep(Duration::from_millis(10)).await;
+    }
+}
+
+#[test]
+fn small_commits_stay_fast_while_a_wal_file_is_created_and_another_is_deleted() {
+    on_a_disk(|node| async move {
+        node.with_disk(|disk| disk.faults_mut().bytes_per_second = Some(100_000_000));
+        let wal = new_wal().await;
+        write_frames(&wal, 15).await;
+        let (mut slowest, created) = (Duration::ZERO, wal.stats().files_created);
+        for _ in 0..500 {
+            wal.expect_small_commits(runtime::fs::SmallCommit::Latency);
+            wal.seal(FrameBuilder::copy_of(b"order", None), FrameTag::default()).unwrap();
+            let began = runtime::time::Instant::now();
+            wal.write_queued().await.unwrap();
+            slowest = slowest.max(began.elapsed());
+            wal.release_before(wal.durable_end());
+        }
+        assert_eq!((wal.stats().files_created, wal.spare_bytes()), (created + 1, 0));
+        // Zeroing the file of 16 MiB takes the drive 170 ms.
+        assert!(slowest < Duration::from_millis(10), "{slowest:?}");
+    });
+}
+
+#[test]
+fn large_writes_zero_no_wal_file_and_small_ones_then_move_to_a_zeroed_one() {
+    on_a_disk(|node| async move {
+        let wal = new_wal().await;
+        wal.settle().await.unwrap();
+        node.with_disk(|disk| disk.faults_mut().bytes_per_second = Some(1_000_000_000));
+        let zeroed = |wal: &Wal| node.with_disk(|it| it.moved_bytes()) - wal.stats().written_bytes;
+        write_frames(&wal, 52).await;
+        assert!(zeroed(&wal) < 1 << 20, "{}", zeroed(&wal));
+        let unwritten = wal.durable_end().file;
+        for _ in 0..100 {
+            wal.seal(FrameBuilder::copy_of(b"order", None), FrameTag::default()).unwrap();
+            wal.write_queued().await.unwrap();
+            wal.settle().await.unwrap();
+        }
+        assert!(zeroed(&wal) >= 32 << 20);
+        assert_eq!((wal.durable_end().file, wal.stats().file_waits), (unwritten + 1, 0));
+        drop(wal);
+        let reader =
+            WalReader::open(Path::new("/wal"), ReplayPoint::START, WriteBackend::default());
+        let (mut reader, mut frames) = (reader.await.unwrap(), 0);
+        while reader.next().await.unwrap().is_some() {
+            frames += 1;
+        }
+        assert_eq!(frames, 152);
+    });
+}
+
+#[test]
+fn a_full_disk_keeps_the_wal_files_that_large_writes_have_reserved() {
+    on_a_disk(|node| async move {
+        let wal = new_wal().await;
+        write_frames(&wal, 20).await;
+        node.with_disk(|disk| disk.faults_mut().capacity = 0);
+        let (file, created) = (wal.durable_end().file, wal.stats().files_created);
+        while wal.durable_end().file == file {
+            assert!(!wal.lacks_space());
+            wal.seal(FrameBuilder::copy_of(b"offsets", None), FrameTag::default()).unwrap();
+            wal.write_queued().await.unwrap();
+        }
+        assert_eq!((wal.stats().files_created, wal.stats().file_waits), (created, 0));
+    });
+}
+
+#[test]
+fn the_next_wal_file_is_ready_in_time_for_a_steady_writer() {
+    on_a_disk(|_| async move {
+        let wal = new_wal().await;
+        write_frames(&wal, 120).await;
+        assert_eq!(
+            (wal.durable_end().file - WalPosition::START.file, wal.stats().file_waits),
+            (3, 0)
+        );
+    });
+}
