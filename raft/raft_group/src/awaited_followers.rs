@@ -8,7 +8,7 @@ use crate::{FrameLog, RaftGroupId, RaftShard, ReplicaId};
 pub struct AwaitedFollowers {
     /// For the commit.
     pub committed: Option<ReplicaId>,
-    /// For [`crate::Apply::majority_staged`].
+    /// For [`crate::Apply::majority_staged`], or a commit that came first.
     pub staged: Option<ReplicaId>,
     /// For [`crate::Apply::replicated`].
     pub replicated: Option<ReplicaId>,

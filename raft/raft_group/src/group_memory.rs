@@ -53,10 +53,11 @@ impl HeldInMemory {
     }
 
     /// Drops pending entries up to the committed `index`; the commit supersedes `majority_staged`.
-    pub fn committed(&mut self, index: u64) {
-        while self.pending.front().is_some_and(|first| first.index.0 <= index) {
-            self.pending.pop_front();
-        }
+    /// Returns whether there were any.
+    pub fn committed(&mut self, index: u64) -> bool {
+        let count = self.pending.partition_point(|ticket| ticket.index.0 <= index);
+        self.pending.drain(..count);
+        count > 0
     }
 
     /// Marks appends while any memory-durability entry is pending.

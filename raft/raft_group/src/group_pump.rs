@@ -260,7 +260,9 @@ impl Group {
             self.responses.awaited.committed = self.responses.sender;
             self.push_committed(index, out);
         }
-        self.memory.committed(self.delivered);
+        if self.memory.committed(self.delivered) {
+            self.responses.awaited.staged = self.responses.sender;
+        }
         let log = &self.raft.raft_log;
         let applied = self.delivered.min(log.persisted);
         let mut sealed = None;

@@ -128,3 +128,16 @@ fn a_replica_whose_staging_hangs_counts_once_it_ends_and_delays_no_other() {
         assert_eq!(cluster.at(1).heard.borrow().held, [ticket]);
     }
 }
+
+#[test]
+fn the_leader_names_the_awaited_follower_whether_that_has_staged_or_synced_the_entry() {
+    for stages in [true, false] {
+        let mut cluster = Cluster::new(2, 1);
+        cluster.elect(1);
+        cluster.at(2).wal.allow_staging(stages);
+        cluster.at(1).append_to(GROUP, "memory", Durability::Memory);
+        cluster.settle();
+        let awaited = cluster.at(1).shard.awaited_followers(GROUP);
+        assert_eq!(awaited.staged, Some(ReplicaId(2)), "stages: {stages}");
+    }
+}
