@@ -14,13 +14,11 @@ use clap::ValueEnum;
 
 use crate::clock::now_ns;
 use crate::load::{Engine, SharedWindow};
-use crate::results::median;
+
 use crate::scenarios::clusters::rejoin;
 use crate::scenarios::storage::compaction;
 use crate::stage::{BIG_BATCHES, Paced, Stage, WAL_BATCHES, evict, read_once, rest, run_topics};
-use crate::systems::{
-    Cluster, Departure, Place, System, allocated_bytes, drop_from_page_cache, files_below,
-};
+use crate::systems::{Cluster, Departure, Place, System, allocated_bytes, files_below};
 
 /// One key per this many bytes of backlog, so that a quarter of a backlog is compacted.
 const BYTES_PER_KEY: u64 = 512;
@@ -41,7 +39,7 @@ pub enum Neighbour {
     Nothing,
     /// 50 MB/s in batches of 60 KiB, or 15 MB/s with replicas
     Ingest,
-    /// Passes over a backlog that is not in the page cache
+    /// One pass over a backlog that is in no cache
     Reader,
     /// Four producers of 1 MiB batches
     FullIngest,
@@ -159,7 +157,11 @@ impl Neighbour {
                 Ok(f64::NAN)
             }
             Neighbour::Ingest | Neighbour::FullIngest => self.produce(stage, topic, window),
-            Neighbour::Reader => read_cold(stage, topic, window),
+            Neighbour::Reader => {
+                // A second pass would come from Millrace's read cache, which only a restart empties.
+                window.open();
+                Ok(read_once(stage, topic, "")?.get("MB/s out"))
+            }
             Neighbour::Compaction => compact(stage, topic, window),
             Neighbour::Uploads => {
                 let (before, half) = (allocated_bytes(&files_below(store)) as f64, stored() / 2.0);
@@ -207,17 +209,6 @@ impl Neighbour {
         ensure!(bytes > 0, "the neighbour wrote nothing in its window");
         Ok(bytes as f64 / 1e6 / recorder.window.seconds())
     }
-}
-
-/// Reads the backlog from the drive again and again, for a whole window.
-fn read_cold(stage: &mut Stage<'_>, topic: &str, window: &SharedWindow) -> Result<f64> {
-    let (began, mut rates) = (Instant::now(), Vec::new());
-    window.open();
-    while began.elapsed().as_secs_f64() < stage.settings.seconds {
-        drop_from_page_cache(&stage.cluster.segments(topic))?;
-        rates.push(read_once(stage, topic, "")?.get("MB/s out"));
-    }
-    median(&rates).context("the window is too short")
 }
 
 /// The rate counts the bytes of the log before its compaction.
