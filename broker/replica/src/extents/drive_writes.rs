@@ -20,10 +20,10 @@ use runtime::sync::{Permit, Semaphore};
 use runtime::task::{self, Class};
 use runtime::time::{Instant, timeout};
 
-/// A leader writes the extents of a quarter of its waiting partitions at a time, within these
+/// A leader writes the extents of a twelfth of its waiting partitions at a time, within these
 /// bounds. Concurrent syncs share the file system's commits and the drive's flushes. The queues of
 /// the others grow meanwhile, and with them the extents, which saves CPU time.
-const WAITING_PER_WRITE: usize = 4;
+const WAITING_PER_WRITE: usize = 12;
 const WRITES_MIN: usize = 4;
 const WRITES_MAX: usize = 32;
 /// The writes of a leader divide this many permits.
