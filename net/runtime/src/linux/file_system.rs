@@ -3,10 +3,15 @@
 //! Since 5.8, Linux records a failed write-back per file system, and `syncfs` reports it once to
 //! each open descriptor. The descriptor is therefore opened before the first write. It then sees
 //! the error even if the pages were written long before the call or their file is closed.
+//!
+//! One synced write follows each call. On XFS, `syncfs` flushes the device's cache only if it has to
+//! write the journal, which an overwrite may not need, and before Linux 5.17 it drops the journal's
+//! errors. `fsync` always flushes the cache, and reports those errors.
 
-use std::io;
-use std::os::fd::{AsRawFd, OwnedFd};
-use std::os::unix::fs::MetadataExt;
+use std::fs::File;
+use std::io::{self, ErrorKind};
+use std::os::fd::AsRawFd;
+use std::os::unix::fs::{FileExt, MetadataExt, OpenOptionsExt};
 use std::path::Path;
 use std::sync::{Arc, Mutex, PoisonError};
 
@@ -15,19 +20,31 @@ use super::blocking;
 pub struct FileSystem {
     /// The directory's device and inode, which are not reused while it is open.
     id: (u64, u64),
-    dir: Arc<OwnedFd>,
-    /// The error number of a failed call, whose caller may have been cancelled. Locked during a call.
-    failure: Arc<Mutex<Option<i32>>>,
+    files: Arc<Files>,
+}
+
+struct Files {
+    dir: File,
+    /// Takes the synced write. It has no name, so it is no part of the data directory.
+    scratch: File,
+    /// The error number of a failed sync, whose caller may have been cancelled. Locked during a sync.
+    failure: Mutex<Option<i32>>,
 }
 
 impl FileSystem {
-    pub async fn open(dir: &Path) -> io::Result<Option<FileSystem>> {
-        let dir = dir.to_owned();
-        let open = move || std::fs::File::open(dir).and_then(|dir| Ok((dir.metadata()?, dir)));
-        let (stat, dir) = blocking::run(open).await?;
-        let (id, dir) = ((stat.dev(), stat.ino()), Arc::new(OwnedFd::from(dir)));
-        let dependable = kernel_reports_errors() && is_dependable(&dir)?;
-        Ok(dependable.then(|| FileSystem { id, dir, failure: Arc::default() }))
+    pub async fn open(path: &Path) -> io::Result<Option<FileSystem>> {
+        let path = path.to_owned();
+        blocking::run(move || {
+            let dir = File::open(&path)?;
+            if !kernel_reports_errors() || !is_dependable(&dir)? {
+                return Ok(None);
+            }
+            let scratch = File::options().write(true).custom_flags(libc::O_TMPFILE).open(&path)?;
+            let stat = dir.metadata()?;
+            let files = Arc::new(Files { dir, scratch, failure: Mutex::default() });
+            Ok(Some(FileSystem { id: (stat.dev(), stat.ino()), files }))
+        })
+        .await
     }
 
     pub fn is_same(&self, other: &FileSystem) -> bool {
@@ -35,16 +52,31 @@ impl FileSystem {
     }
 
     pub async fn sync(&self) -> io::Result<()> {
-        let (dir, failure) = (Arc::clone(&self.dir), Arc::clone(&self.failure));
-        blocking::run_on_new_thread(move || {
-            let mut failure = failure.lock().unwrap_or_else(PoisonError::into_inner);
-            // SAFETY: the descriptor is open.
-            if unsafe { libc::syncfs(dir.as_raw_fd()) } != 0 {
-                *failure = io::Error::last_os_error().raw_os_error();
-            }
-            failure.map_or(Ok(()), |code| Err(io::Error::from_raw_os_error(code)))
-        })
-        .await
+        let files = Arc::clone(&self.files);
+        blocking::run_on_new_thread(move || files.sync()).await
+    }
+}
+
+impl Files {
+    fn sync(&self) -> io::Result<()> {
+        let mut failure = self.failure.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Err(error) = self.sync_and_flush() {
+            *failure = Some(error.raw_os_error().unwrap_or(libc::EIO));
+        }
+        failure.map_or(Ok(()), |code| Err(io::Error::from_raw_os_error(code)))
+    }
+
+    fn sync_and_flush(&self) -> io::Result<()> {
+        // SAFETY: the descriptor is open.
+        if unsafe { libc::syncfs(self.dir.as_raw_fd()) } != 0 {
+            return Err(io::Error::last_os_error());
+        }
+        match self.scratch.write_all_at(b"\n", 0) {
+            // A full drive has not failed, and the sync of an unchanged file flushes its cache too.
+            Err(it) if matches!(it.kind(), ErrorKind::StorageFull | ErrorKind::QuotaExceeded) => {}
+            written => written?,
+        }
+        self.scratch.sync_all()
     }
 }
 
@@ -59,10 +91,9 @@ fn reports_errors(release: &str) -> bool {
     numbers.next().zip(numbers.next()).is_some_and(|version| version >= (5, 8))
 }
 
-/// On these, `syncfs` writes all data, commits the journal and flushes the device's cache. FUSE
-/// does not ask its server to sync, and overlayfs does not pass on what its upper layer could not
-/// write.
-fn is_dependable(dir: &OwnedFd) -> io::Result<bool> {
+/// On these, `syncfs` writes all data and commits the journal. FUSE does not ask its server to
+/// sync, and overlayfs does not pass on what its upper layer could not write.
+fn is_dependable(dir: &File) -> io::Result<bool> {
     // SAFETY: an all-zero statfs is valid; it is valid for writing.
     let mut stat: libc::statfs = unsafe { std::mem::zeroed() };
     // SAFETY: see above.
@@ -75,7 +106,21 @@ fn is_dependable(dir: &OwnedFd) -> io::Result<bool> {
 
 #[cfg(test)]
 mod tests {
-    use super::reports_errors;
+    use super::*;
+
+    #[test]
+    fn a_sync_succeeds_only_with_the_synced_write_that_follows_syncfs() {
+        let dir = tempfile::tempdir().unwrap();
+        let sync = |scratch| {
+            Files { dir: File::open(dir.path()).unwrap(), scratch, failure: Mutex::default() }
+                .sync()
+        };
+        let path = dir.path().join("scratch");
+        sync(File::create(&path).unwrap()).unwrap();
+        assert_eq!(std::fs::read(&path).unwrap(), b"\n");
+        assert!(sync(File::open(&path).unwrap()).is_err(), "the write fails");
+        assert!(sync(File::create("/dev/null").unwrap()).is_err(), "its sync fails");
+    }
 
     #[test]
     fn syncfs_is_used_only_on_kernels_that_report_its_errors() {
