@@ -158,6 +158,44 @@ fn a_drive_that_the_node_creates_or_takes_as_a_replacement_is_locked_until_it_fa
     assert_eq!(['a', 'b', 'x'].map(is_locked), [true, true, false]);
 }
 
+/// The files below `dir` that the node has open or mapped.
+fn files_in_use(node: &Node, dir: &Path) -> Vec<String> {
+    let descriptors = fs::read_dir(format!("/proc/{}/fd", node.id())).unwrap().flatten();
+    let open = descriptors.filter_map(|entry| fs::read_link(entry.path()).ok());
+    let mut files: Vec<_> = open.map(|path| path.display().to_string()).collect();
+    let maps = fs::read_to_string(format!("/proc/{}/maps", node.id())).unwrap();
+    files.extend(maps.lines().filter_map(|line| Some(line[line.find('/')?..].to_owned())));
+    files.retain(|file| Path::new(file).starts_with(dir));
+    files
+}
+
+#[test]
+fn a_drive_that_fails_before_or_after_the_start_has_no_open_file() {
+    let dir = tempfile::tempdir().unwrap();
+    let place = &places(dir.path(), &[1])[0];
+    let (first, away) = (drive(place, 'a'), drive(place, 'x'));
+    let node = Node::run(command(place, "", "ab"));
+    create(place, "t", 4, 1);
+    write(place, "t", 0..20);
+    assert!(node.stop().success());
+
+    let node = Node::run(command(place, "", "ab"));
+    assert_eq!(read(place, "t"), (0..20).collect());
+    let in_use = files_in_use(&node, &first);
+    for kind in [".lock", ".wal", ".log"] {
+        assert!(in_use.iter().any(|file| file.ends_with(kind)), "no {kind} in {in_use:?}");
+    }
+    fs::rename(&first, &away).unwrap();
+    eventually("no open file", || files_in_use(&node, &away).is_empty().then_some(()));
+    assert!(node.stop().success());
+
+    fs::rename(&away, &first).unwrap();
+    fs::write(first.join("meta.properties"), "corrupt").unwrap();
+    let node = Node::run(command(place, "", "ab"));
+    assert!(!describe(place, 'a').is_online);
+    eventually("no open file", || files_in_use(&node, &first).is_empty().then_some(()));
+}
+
 #[test]
 fn a_cluster_refills_a_replaced_drive_and_rejects_a_start_from_a_stale_one() {
     let dir = tempfile::tempdir().unwrap();

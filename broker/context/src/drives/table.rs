@@ -6,11 +6,12 @@
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 
 use metadata::{PartitionId, TopicId};
 
 use super::drive::{Drive, DriveLease, DriveState};
+use super::locks::{DriveLocks, LockError};
 
 /// A replica that is to be on another drive.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -29,6 +30,8 @@ pub struct Drives {
     table: Mutex<Table>,
     is_several: AtomicBool,
     version: AtomicU64,
+    /// Embedded and simulated nodes lock nothing.
+    locks: OnceLock<DriveLocks>,
 }
 
 #[derive(Debug, Default)]
@@ -67,7 +70,12 @@ impl Drives {
         let listed = vec![Drive::new(TopicId::ZERO, dir, DriveState::Online, false)];
         let table = Table { listed, cordoned, ..Table::default() };
         table.apply_cordons();
-        Drives { table: Mutex::new(table), is_several: false.into(), version: 0.into() }
+        Drives {
+            table: Mutex::new(table),
+            is_several: false.into(),
+            version: 0.into(),
+            locks: OnceLock::new(),
+        }
     }
 
     fn table(&self) -> MutexGuard<'_, Table> {
@@ -81,6 +89,7 @@ impl Drives {
         retired: Vec<Arc<Drive>>,
         original: TopicId,
     ) {
+        listed.iter().filter(|it| !it.is_online()).for_each(|it| self.unlock(&it.path));
         let mut table = self.table();
         (table.listed, table.retired, table.original) = (listed, retired, Some(original));
         table.apply_cordons();
@@ -153,8 +162,31 @@ impl Drives {
         drive.unwrap_or_else(|| table.listed[0].clone())
     }
 
-    /// Changes the state of a drive.
+    /// Takes over the locks that the process took before the node existed.
+    pub fn keep_locks(&self, locks: DriveLocks) {
+        assert!(self.locks.set(locks).is_ok(), "the node has its locks already");
+    }
+
+    /// Locks the directory of a drive that is about to be used, until the drive fails.
+    ///
+    /// # Errors
+    /// [`LockError`].
+    pub async fn lock(&self, dir: &Path) -> Result<(), LockError> {
+        let Some(locks) = self.locks.get().cloned() else { return Ok(()) };
+        let dir = dir.to_owned();
+        runtime::task::blocking(move || locks.lock(&dir)).await
+    }
+
+    /// Releases the lock of a directory that is not used, so that it can be unmounted.
+    pub fn unlock(&self, dir: &Path) {
+        self.locks.get().inspect(|locks| locks.release(dir));
+    }
+
+    /// Changes the state of a drive. A failed drive is unlocked.
     pub fn set_state(&self, drive: &Drive, state: DriveState) {
+        if state == DriveState::Failed {
+            self.unlock(&drive.path);
+        }
         drive.set_state(state);
         self.version.fetch_add(1, Ordering::Release);
     }

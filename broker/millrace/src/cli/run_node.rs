@@ -8,10 +8,10 @@ use std::fs;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::Duration;
 
 use config::NodeConfig;
 use context::NodeContext;
+use context::drives::{DriveLocks, LockError};
 use runtime::shards;
 use rustix::process::{Signal, set_parent_process_death_signal};
 
@@ -21,10 +21,6 @@ use super::startup::{self, Prepared};
 use super::{config_file, free_ports, logs, optional, service_manager};
 use crate::node;
 pub(super) use crate::node::LOCK_FILE;
-
-/// `millrace check` tests the lock by taking it for an instant, which must not fail a start.
-const LOCK_ATTEMPTS: usize = 20;
-const LOCK_RETRY_INTERVAL: Duration = Duration::from_millis(10);
 
 /// A development broker takes no priority over other programs and changes nothing host-wide.
 pub(super) const ORDINARY: &str = "millrace.shards.realtime.priority=0\nmillrace.cpu.latency.us=-2";
@@ -140,13 +136,14 @@ fn run_loaded(loaded: Result<(NodeConfig, Vec<String>), String>) -> i32 {
 
 fn run(mut config: NodeConfig) -> Result<(), String> {
     super::file_access::check_node(&config)?;
-    let _locks = lock_all(&mut config)?;
+    let locks = lock_all(&mut config)?;
     optional::check_data(&config)?;
     super::audit_log::install(&config.access.audit)?;
     let Prepared { context, mut options } = startup::prepare(config, |setup| {
         setup.on_ready = announce;
         logs::attach(setup);
     })?;
+    context.drives.keep_locks(locks);
     logs::log_start(&context);
     let cpus = options.cpu_plan();
     cpus.confine_side_threads();
@@ -211,16 +208,16 @@ pub(super) fn unusable_directory(dir: &Path, error: &std::io::Error) -> String {
 
 /// Locks every directory that exists. A node with several drives tolerates those that cannot be
 /// written, and then points `config.data_dir` at one that can.
-fn lock_all(config: &mut NodeConfig) -> Result<Vec<fs::File>, String> {
+fn lock_all(config: &mut NodeConfig) -> Result<DriveLocks, String> {
     let has_manifest = |dir: &PathBuf| context::drives::Manifest::path(dir).exists();
     let is_several = config.drives.dirs.iter().any(has_manifest);
-    let mut locks = if is_several { Vec::new() } else { vec![lock(&config.data_dir)?] };
+    let locks = if is_several { DriveLocks::default() } else { lock(&config.data_dir)? };
     let mut writable = Vec::new();
-    for dir in config.drives.dirs.iter().filter(|dir| is_several || **dir != config.data_dir) {
-        let mut options = fs::File::options();
-        if options.create(true).truncate(false).write(true).open(dir.join(LOCK_FILE)).is_ok() {
-            locks.push(lock(dir)?);
-            writable.extend(has_manifest(dir).then(|| dir.clone()));
+    for dir in &config.drives.dirs {
+        match locks.lock(dir) {
+            Ok(()) => writable.extend(has_manifest(dir).then(|| dir.clone())),
+            Err(error @ LockError::InUse { .. }) => return Err(error.to_string()),
+            Err(LockError::Io(_)) => {}
         }
     }
     if let Some(first) = writable.first().filter(|_| !writable.contains(&config.data_dir)) {
@@ -229,25 +226,16 @@ fn lock_all(config: &mut NodeConfig) -> Result<Vec<fs::File>, String> {
     Ok(locks)
 }
 
-/// Locks the data directory. The lock is released when the process exits.
-pub(super) fn lock(dir: &Path) -> Result<fs::File, String> {
-    let path: PathBuf = dir.join(LOCK_FILE);
-    let cannot = |error| {
-        super::file_access::check(dir).err().unwrap_or_else(|| unusable_directory(dir, &error))
-    };
-    fs::create_dir_all(dir).map_err(cannot)?;
-    let file = fs::File::options().create(true).truncate(false).write(true).open(&path);
-    let file = file.map_err(cannot)?;
-    for _ in 0..LOCK_ATTEMPTS {
-        match file.try_lock() {
-            Ok(()) => return Ok(file),
-            Err(_) => std::thread::sleep(LOCK_RETRY_INTERVAL),
-        }
+/// Creates the data directory if it is absent, and locks it.
+pub(super) fn lock(dir: &Path) -> Result<DriveLocks, String> {
+    let locks = DriveLocks::default();
+    match fs::create_dir_all(dir).map_err(LockError::Io).and_then(|()| locks.lock(dir)) {
+        Ok(()) => Ok(locks),
+        Err(error @ LockError::InUse { .. }) => Err(error.to_string()),
+        Err(LockError::Io(error)) => Err(super::file_access::check(dir)
+            .err()
+            .unwrap_or_else(|| unusable_directory(dir, &error))),
     }
-    Err(format!(
-        "{} is in use by another process; stop it or choose another directory",
-        dir.display()
-    ))
 }
 
 #[cfg(test)]

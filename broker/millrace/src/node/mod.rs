@@ -24,9 +24,9 @@ mod takeover;
 
 pub use boot::{BootError, Extras, shard_main};
 pub use boot_hook::{BootHook, BootStep};
+pub use context::drives::LOCK_FILE;
 pub use context::{NodeContext, NodeSetup, ShardMetrics};
 pub use data_dir_checks::check_data_dir;
-pub use drives::LOCK_FILE;
 pub use lost_majority::{RecoveryReport, abandon_other_nodes, survey};
 pub use shard::Shard;
 pub(crate) use stored_node::StoredNode;

@@ -74,6 +74,8 @@ impl DriveFailures {
         for failed in open.iter().filter(|drive| !is_in(&online, drive)) {
             self.log_store.close_file_system(&failed.path);
         }
+        let failed = self.shard.node.drives.listed().into_iter().filter(|it| !is_in(&online, it));
+        self.log_store.set_failed_drives(failed.map(|drive| drive.path.clone()).collect());
         for added in online.iter().filter(|drive| !is_in(open, drive)) {
             if let Err(error) = self.log_store.open_file_system(&added.path).await {
                 tracing::warn!(%error, "failed to open the file system; syncing segments one by one");

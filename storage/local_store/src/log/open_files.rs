@@ -4,10 +4,11 @@
 //! two of its checks, and sleeps without a timer while no file is open. A file that is evicted
 //! while an operation uses it closes when the operation ends. Code that replaces or deletes a file
 //! must close it here afterwards; from then on the cache never returns the old file.
+//! It holds no file of a failed drive, which could otherwise not be unmounted.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::rc::{Rc, Weak};
 use std::time::Duration;
 
@@ -18,6 +19,7 @@ use runtime::time;
 
 use super::error::LogError;
 use super::file_names::FileKind;
+use super::volumes::is_on_drive;
 
 /// Log, base offset, kind.
 pub(crate) type FileKey = (u64, i64, FileKind);
@@ -34,12 +36,13 @@ pub(crate) struct OpenFiles {
 #[derive(Default)]
 struct Inner {
     /// Ordered, so that closing a log does not visit the files of the others.
-    files: BTreeMap<FileKey, (u64, Rc<File>)>,
+    files: BTreeMap<FileKey, (u64, Rc<File>, PathBuf)>,
     /// Keys by time of last use.
     by_use: BTreeMap<u64, FileKey>,
     clock: u64,
     /// Counts invalidations: closes of files whose names may now refer to other files.
     closings: u64,
+    failed_drives: Vec<PathBuf>,
 }
 
 impl OpenFiles {
@@ -80,7 +83,7 @@ impl OpenFiles {
             if self.len() == 0 {
                 self.first.notify_one();
             }
-            self.inner.borrow_mut().insert(key, Rc::clone(&file), self.capacity);
+            self.inner.borrow_mut().insert(key, Rc::clone(&file), path, self.capacity);
             return Ok(file);
         }
     }
@@ -102,6 +105,16 @@ impl OpenFiles {
         let keys =
             Vec::from_iter(inner.files.range(first_of(log)..first_of(log + 1)).map(|it| *it.0));
         for key in keys {
+            inner.remove(key);
+        }
+    }
+
+    /// Closes the files on these drives, and keeps none of them open until the next call.
+    pub fn set_failed_drives(&self, drives: Vec<PathBuf>) {
+        let mut inner = self.inner.borrow_mut();
+        inner.failed_drives = drives;
+        let failed = inner.files.iter().filter(|(_, (_, _, path))| inner.is_on_failed_drive(path));
+        for key in Vec::from_iter(failed.map(|(key, _)| *key)) {
             inner.remove(key);
         }
     }
@@ -138,7 +151,7 @@ impl Inner {
     }
 
     fn touch(&mut self, key: FileKey) -> Option<Rc<File>> {
-        let (used, file) = self.files.get_mut(&key)?;
+        let (used, file, _) = self.files.get_mut(&key)?;
         self.by_use.remove(used);
         self.clock += 1;
         *used = self.clock;
@@ -146,8 +159,16 @@ impl Inner {
         Some(Rc::clone(file))
     }
 
-    fn insert(&mut self, key: FileKey, file: Rc<File>, capacity: usize) {
+    fn is_on_failed_drive(&self, file: &Path) -> bool {
+        let is_on = |drive: &PathBuf| file.parent().is_some_and(|dir| is_on_drive(dir, drive));
+        self.failed_drives.iter().any(is_on)
+    }
+
+    fn insert(&mut self, key: FileKey, file: Rc<File>, path: &Path, capacity: usize) {
         self.remove(key);
+        if self.is_on_failed_drive(path) {
+            return;
+        }
         while self.files.len() >= capacity {
             let Some((_, oldest)) = self.by_use.first_key_value() else { break };
             let oldest = *oldest;
@@ -155,11 +176,11 @@ impl Inner {
         }
         self.clock += 1;
         self.by_use.insert(self.clock, key);
-        self.files.insert(key, (self.clock, file));
+        self.files.insert(key, (self.clock, file, path.to_owned()));
     }
 
     fn remove(&mut self, key: FileKey) {
-        if let Some((used, _)) = self.files.remove(&key) {
+        if let Some((used, ..)) = self.files.remove(&key) {
             self.by_use.remove(&used);
         }
     }

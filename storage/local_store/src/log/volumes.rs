@@ -49,7 +49,7 @@ pub(super) struct VolumeLogs {
 
 /// One drive may be mounted inside another, so a common prefix is not enough. Spill logs are in the
 /// drive's private directory.
-fn is_on_drive(log_dir: &Path, drive: &Path) -> bool {
+pub(super) fn is_on_drive(log_dir: &Path, drive: &Path) -> bool {
     let Some(parent) = log_dir.parent() else { return false };
     parent == drive || (parent.ends_with(".millrace") && parent.parent() == Some(drive))
 }
@@ -69,6 +69,12 @@ impl LogStore {
     /// Releases the file system of a drive that has failed.
     pub fn close_file_system(&self, data_dir: &Path) {
         self.volumes.borrow_mut().retain(|volume| volume.dir != data_dir);
+    }
+
+    /// Closes the segments on these drives. Until the next call, they are open only during an
+    /// operation.
+    pub fn set_failed_drives(&self, drives: Vec<PathBuf>) {
+        self.files.set_failed_drives(drives);
     }
 
     /// Declares that the logs are on several drives, any of which may fail or vanish.

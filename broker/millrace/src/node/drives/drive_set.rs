@@ -1,10 +1,9 @@
 //! Prepares directories for use, and keeps the manifest on all drives; on shard 0.
 
-use std::collections::BTreeMap;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::Arc;
 
-use context::drives::{Drive, DriveState, Manifest, ManifestEntry};
+use context::drives::{Drive, DriveState, LockError, Manifest, ManifestEntry};
 use context::{DataDirError, Formation, Identity, NodeContext, data_dir, stream_dir};
 use metadata::TopicId;
 use runtime::fs;
@@ -12,26 +11,11 @@ use runtime::fs;
 use super::inspection::{is_shortage, probe_write};
 use crate::node::{stream_count, takeover};
 
-/// The file in each data directory that a running node has locked.
-pub const LOCK_FILE: &str = ".lock";
-
 /// The drives of a node that has several.
 pub(in crate::node) struct DriveSet {
     pub(super) node: Arc<NodeContext>,
     pub(super) identity: Identity,
     pub(super) manifest: Manifest,
-    /// The locks of the online drives that were created, replaced or mounted after the process began.
-    pub(super) locks: BTreeMap<PathBuf, std::fs::File>,
-}
-
-/// `None` if the process has held the lock since its start, or the drive has no room for the file.
-async fn lock(dir: &Path) -> Option<std::fs::File> {
-    let path = dir.join(LOCK_FILE);
-    let take = move || {
-        let file = std::fs::File::options().create(true).truncate(false).write(true).open(path);
-        file.ok().filter(|file| file.try_lock().is_ok())
-    };
-    if cfg!(simulation) { None } else { runtime::task::blocking(take).await }
 }
 
 pub(super) fn log_failure(dir: &Path, cause: &str) {
@@ -57,7 +41,6 @@ impl DriveSet {
         let id = known.unwrap_or_else(TopicId::random);
         let prepared = self.prepare(dir, id, known.is_none(), is_current).await;
         prepared.map_err(|error| format!("cannot prepare it: {error}"))?;
-        self.locks.extend(lock(dir).await.map(|file| (dir.to_owned(), file)));
         let is_mount_point = fs::is_mount_point(dir).await.unwrap_or(false);
         let was_retired = self.manifest.entry(id).is_some_and(|entry| entry.is_retired);
         let (path, failures) = (dir.display().to_string(), self.manifest.failures(id));
@@ -88,6 +71,10 @@ impl DriveSet {
             return Err("another entry of log.dirs names the same directory".into());
         }
         data_dir::create_private_dir(dir).await?;
+        // A drive without room for the lock file is still used.
+        if let Err(error @ LockError::InUse { .. }) = node.drives.lock(dir).await {
+            return Err(error.into());
+        }
         probe_write(dir).await?;
         for stream in data_dir::streams(dir).await?.into_iter().filter(|it| !is_current(*it)) {
             fs::remove_copy(&stream_dir(dir, stream)).await?;

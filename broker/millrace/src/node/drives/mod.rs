@@ -28,7 +28,6 @@ mod streams;
 mod survey;
 
 pub(super) use drive_set::DriveSet;
-pub use drive_set::LOCK_FILE;
 pub(super) use history::check_history;
 pub(super) use monitor::start_monitor;
 pub(super) use opening::open;

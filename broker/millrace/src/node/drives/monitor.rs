@@ -102,8 +102,6 @@ impl Monitor {
         log_failure(&drive.path, cause);
         self.shard.node.drives.set_state(drive, DriveState::Failed);
         self.detach_wals(drive).await;
-        // An open file would keep the drive from being unmounted.
-        self.set.locks.remove(&drive.path);
         self.set.manifest.update(drive.id, |entry| entry.failures += 1);
         self.is_unsaved = true;
     }
@@ -143,7 +141,7 @@ impl Monitor {
             Ok(drive) if drive.id == failed.id => node.drives.set_state(failed, DriveState::Online),
             Ok(drive) => node.drives.replace(position, drive),
             Err(cause) => {
-                self.set.locks.remove(&failed.path);
+                node.drives.unlock(&failed.path);
                 // The entry of a new drive stays, because other drives may have stored it.
                 let added = self.set.manifest.drives.split_off(before.drives.len());
                 self.set.manifest.drives = before.drives;

@@ -150,7 +150,7 @@ async fn open_several(
         return Err(DataDirError::Corrupt { path, reason: "no cluster.id".to_owned() }.into());
     }
     let identity = Identity { cluster_id, node_id, directory };
-    let mut set = DriveSet { node: node.clone(), identity, manifest, locks: BTreeMap::new() };
+    let mut set = DriveSet { node: node.clone(), identity, manifest };
     let before = set.manifest.clone();
     let mut listed = Vec::new();
     for (dir, candidate) in &dirs {
