@@ -162,7 +162,7 @@ async fn run_shard(boot: &Boot, router: &Rc<Router>, extras: Extras) -> Result<(
     let wal_options = data.space.fit_wal(replica::wal_options(&boot.node.config));
     let wal = Wal::start(start.reader, wal_options).await?;
     if let Some(mirror) = &start.mirror {
-        WalCopies::start(&boot.node, id.0, mirror).await;
+        WalCopies::start(&boot.node, id.0, mirror, &wal).await;
     }
     wal.protect_last_write();
     let shard = Shard::new(ShardContext::new(router, boot.node.clone(), data), wal, extras.store);

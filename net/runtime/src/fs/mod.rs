@@ -9,6 +9,7 @@
 //! Operations that occupy a drive wait in its queue, by their [`IoClass`].
 
 mod aligned_buf;
+mod blocks;
 mod direct_file;
 mod file;
 mod file_system;
@@ -20,12 +21,14 @@ mod slab;
 mod slab_remainders;
 
 pub use aligned_buf::{ALIGNMENT, AlignedBuf};
+pub use blocks::read_blocks;
 pub(crate) use direct_file::Fill;
 pub use direct_file::{DirectFile, WriteBackend};
 pub use file::{FailedSync, File, OpenOptions, PageCache, TRUNCATION_BYTES};
 pub use file_system::FileSystem;
 pub use mirror::{
-    Mirror, MountedMirror, copy_generation, mark_as_copy, mirror_at, path_of_copy, remove_copy,
+    EqualizeError, Mirror, MountedMirror, copy_generation, equalize, mark_as_copy, mirror_at,
+    path_of_copy, remove_copy,
 };
 pub use names::{
     DirEntry, DiskSpace, allocate, create_dir_all, disk_space, exists, free_front, inode,

@@ -3,6 +3,7 @@
 //! Copies are compared by their starts and the frame headers of their newest files, so none need be
 //! complete or valid. A frame proves that all frames before its `write_first` were durable in every
 //! copy then in use. The last write proves nothing about itself, so copies may differ by that write.
+//! Unreadable sectors are skipped, or a newer copy with one would pass for an empty copy.
 
 use std::path::Path;
 
@@ -38,7 +39,11 @@ impl WalCopy {
         let files = listed.iter().filter(|entry| file_number(&entry.name).is_some());
         copy.file_bytes = files.map(|entry| entry.len).sum();
         for number in listed.iter().rev().filter_map(|entry| file_number(&entry.name)) {
-            if copy.read_headers(dir, number, FRAME_ALIGNMENT as u64).await? {
+            let has_headers = match copy.read_headers(dir, number, FRAME_ALIGNMENT as u64).await {
+                Ok(has_headers) => has_headers,
+                Err(_) => copy.read_headers(dir, number, u64::MAX).await?,
+            };
+            if has_headers {
                 copy.read_headers(dir, number, u64::MAX).await?;
                 // The next file may have lost its first header.
                 if listed.iter().any(|entry| file_number(&entry.name) == Some(number + 1)) {
@@ -61,11 +66,14 @@ impl WalCopy {
         let file = File::open(&path, &OpenOptions::READ).await;
         let file = file.map_err(WalError::io("open", &path))?;
         let (mut position, mut has_headers) = (0, false);
-        while position < bytes_max {
-            let wanted = (bytes_max - position).min(READ_BYTES as u64) as usize;
-            let bytes = file.read_at(position, wanted).await;
-            let bytes = bytes.map_err(WalError::io("read", &path))?;
-            for header in FrameHeader::all_in(&bytes, number, position) {
+        let end = bytes_max.min(file.len().await.map_err(WalError::io("stat", &path))?);
+        while position < end {
+            let wanted = (end - position).min(READ_BYTES as u64) as usize;
+            let blocks = fs::read_blocks(|at, len| file.read_at(at, len), position, wanted).await;
+            let blocks = blocks.map_err(WalError::io("read", &path))?;
+            let blocks = blocks.iter().zip((position..).step_by(fs::ALIGNMENT));
+            let readable = blocks.filter_map(|(block, at)| Some((block.as_ref()?, at)));
+            for header in readable.flat_map(|(block, at)| FrameHeader::all_in(block, number, at)) {
                 let stream = self.stream.unwrap_or(header.stream);
                 if header.stream == stream {
                     (self.stream, has_headers) = (Some(stream), true);
@@ -74,10 +82,7 @@ impl WalCopy {
                     self.durable_end = self.durable_end.max(header.write_first);
                 }
             }
-            position += bytes.len() as u64;
-            if bytes.len() < wanted {
-                break;
-            }
+            position += wanted as u64;
         }
         file.drop_cached(0, position);
         Ok(has_headers)

@@ -17,7 +17,7 @@ use runtime::fs::{self, DirectFile, SmallCommit};
 use runtime::recorder::Timer;
 use runtime::task;
 
-use super::file_pool::{FilePool, WalFile, file_path};
+use super::file_pool::{FilePool, WalFile, file_number, file_path};
 use super::file_supply::FileSupply;
 use super::frame::{FRAME_ALIGNMENT, FrameHeader, HEADER_BYTES};
 use super::reader::WalReader;
@@ -312,6 +312,12 @@ impl Wal {
     /// Everything before this position is durable.
     pub fn durable_end(&self) -> WalPosition {
         self.state.borrow().durable
+    }
+
+    /// Whether `offset` of the file with this name lies after the last durable frame.
+    pub fn is_after_end(&self, name: &str, offset: u64) -> bool {
+        let end = self.durable_end();
+        file_number(name).is_some_and(|number| (number, offset) >= (end.file, end.offset))
     }
 
     /// Bytes in files that hold frames which were not released; decides when to checkpoint.

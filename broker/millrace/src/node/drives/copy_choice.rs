@@ -106,6 +106,14 @@ impl CopyChoice {
         }
     }
 
+    /// The other drives whose copies have every write that was durable in the copy on `drive`.
+    pub fn peers_of(&self, drive: &Path) -> Vec<PathBuf> {
+        let (own, others): (Vec<_>, Vec<_>) =
+            self.candidates.iter().partition(|it| it.drive == drive);
+        let peers = others.into_iter().filter(|it| own.iter().all(|own| it.wal.covers(&own.wal)));
+        peers.map(|it| it.drive.clone()).collect()
+    }
+
     /// Excludes the copy on `drive` from the choice.
     pub fn reject(&mut self, drive: &Path, error: BootError) {
         let dir = stream_dir(drive, self.stream);

@@ -3,7 +3,6 @@
 //! A node with one directory has no manifest. When it first starts with several, its directory is
 //! opened as before and gets one; the other directories then join as new drives.
 
-use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -14,6 +13,7 @@ use metadata::TopicId;
 use replica::StreamError;
 use runtime::fs;
 
+use super::copy_choice::CopyChoice;
 use super::drive_set::{DriveSet, log_failure};
 use super::inspection::{Candidate, probe_write};
 use super::streams::Streams;
@@ -38,9 +38,9 @@ pub(in crate::node) async fn open(
             }
         }
     };
-    let (set, copies) = open_several(node, survey).await?;
+    let (set, streams) = open_several(node, survey).await?;
     let data = finish(node, set.identity.clone()).await?;
-    Ok((data, Streams::mirrored(copies, set.manifest.sequence), Some(set)))
+    Ok((data, streams, Some(set)))
 }
 
 async fn open_single(node: &NodeContext) -> Result<(Identity, Vec<u16>), BootError> {
@@ -61,9 +61,13 @@ async fn open_single(node: &NodeContext) -> Result<(Identity, Vec<u16>), BootErr
 /// Reads the marker of `millrace recover`, and sizes the WAL for the smallest drive.
 async fn finish(node: &NodeContext, identity: Identity) -> Result<Arc<OpenedData>, BootError> {
     let (online, mut smallest) = (node.drives.online(), None);
-    if online.iter().any(|drive| drive.path == node.config.data_dir) {
-        let alone = lost_majority::is_requested(&node.config.data_dir).await?;
-        node.is_recovering_alone.store(alone, Ordering::Relaxed);
+    if let Some(drive) = online.iter().find(|drive| drive.path == node.config.data_dir) {
+        match lost_majority::is_requested(&drive.path).await {
+            Ok(alone) => node.is_recovering_alone.store(alone, Ordering::Relaxed),
+            // The start continues as if the drive had failed a moment earlier.
+            Err(_) if online.len() > 1 => drive.suspect(),
+            Err(error) => return Err(error.into()),
+        }
     }
     for drive in online {
         let total = fs::disk_space(&drive.path).await.ok().map(|volume| volume.total);
@@ -125,7 +129,7 @@ async fn convert(
 async fn open_several(
     node: &Arc<NodeContext>,
     mut survey: Survey,
-) -> Result<(DriveSet, BTreeMap<u16, StreamCopies>), BootError> {
+) -> Result<(DriveSet, Streams), BootError> {
     let mut copies = survey.newest_copies().await?;
     for (dir, candidate) in &mut survey.dirs {
         if let Candidate::Known(_) = candidate
@@ -141,6 +145,10 @@ async fn open_several(
         copies.drives.retain(|dir| is_known(dir));
         if copies.drives.is_empty() {
             return Err(survey.stream_missing(*stream).into());
+        }
+        // Admitting a drive deletes its superseded copy, so the current one must be known to be valid.
+        if has_superseded_copy(&survey, *stream, copies).await {
+            CopyChoice::among(*stream, &copies.drives).await?.read(&node.config).await?;
         }
     }
     let Survey { manifest, cluster_id, dirs, .. } = survey;
@@ -179,7 +187,18 @@ async fn open_several(
     for drive in node.drives.online() {
         DriveSet::bar_earlier_releases(&drive.path).await;
     }
-    Ok((set, copies))
+    let lacks_a_drive = !before.covers(&set.manifest);
+    let streams = Streams::mirrored(copies, set.manifest.sequence, lacks_a_drive);
+    Ok((set, streams))
+}
+
+async fn has_superseded_copy(survey: &Survey, stream: u16, current: &StreamCopies) -> bool {
+    for (dir, _) in survey.dirs.iter().filter(|(dir, _)| !current.drives.contains(dir)) {
+        if fs::exists(stream_dir(dir, stream)).await.unwrap_or(false) {
+            return true;
+        }
+    }
+    false
 }
 
 async fn check_writable(dir: &Path) -> std::io::Result<()> {

@@ -1,19 +1,23 @@
 //! The copies of a shard's WAL stream: which drives hold them, and replacing those that fail.
 //!
 //! Lives on: every shard. The stream keeps its usual path, below `NodeConfig::data_dir`, where a
-//! mirror is mounted. A start recovers the copy that reaches furthest (`copy_choice.rs`), and
-//! then makes the others equal to it.
+//! mirror is mounted. A start recovers the copy that reaches furthest (`copy_choice.rs`), makes the
+//! other valid copies equal to it, and mounts them all before its first write. Each of them stays
+//! valid throughout, so any drive may fail at any step.
 
 use std::collections::BTreeMap;
+use std::io;
 use std::path::{Path, PathBuf};
-use std::rc::Rc;
+use std::rc::{Rc, Weak};
 use std::sync::Arc;
 use std::time::Duration;
 
+use config::NodeConfig;
 use context::drives::Drive;
 use context::{DataDirError, NodeContext, data_dir, stream_dir};
+use local_store::wal::Wal;
 use replica::RecoveredStream;
-use runtime::fs::{self, Mirror, MountedMirror};
+use runtime::fs::{self, EqualizeError, Mirror, MountedMirror};
 use runtime::task::{self, Class};
 use runtime::time::{Instant, sleep};
 
@@ -37,16 +41,27 @@ pub struct Streams {
     copies: Option<BTreeMap<u16, StreamCopies>>,
     /// Higher than that of any copy from an earlier start, even on a drive that is away.
     generation: u64,
+    /// The start continues without a drive, which may hold a current copy of any stream.
+    lacks_a_drive: bool,
 }
 
 impl Streams {
     pub(super) fn single(numbers: Vec<u16>) -> Streams {
-        Streams { numbers, copies: None, generation: 0 }
+        Streams { numbers, copies: None, generation: 0, lacks_a_drive: false }
     }
 
-    pub(super) fn mirrored(copies: BTreeMap<u16, StreamCopies>, sequence: u64) -> Streams {
+    pub(super) fn mirrored(
+        copies: BTreeMap<u16, StreamCopies>,
+        sequence: u64,
+        lacks_a_drive: bool,
+    ) -> Streams {
         let numbers = copies.keys().copied().collect();
-        Streams { numbers, copies: Some(copies), generation: sequence << GENERATION_BITS }
+        Streams {
+            numbers,
+            copies: Some(copies),
+            generation: sequence << GENERATION_BITS,
+            lacks_a_drive,
+        }
     }
 
     /// Recovers a stream. With several drives it stays mounted as long as the result is kept.
@@ -59,31 +74,91 @@ impl Streams {
         let Some(all) = &self.copies else {
             return Ok((replica::read_stream(dir, stream, config, DECODE_COLD_LOG).await?, None));
         };
-        let copies = all.get(&stream).cloned().unwrap_or_else(|| {
-            let drives = ranked(node, stream, &[]).into_iter().map(|it| it.path.clone()).collect();
-            StreamCopies { generation: 0, drives }
-        });
-        let (mut choice, path) =
-            (CopyChoice::among(stream, &copies.drives).await?, stream_dir(dir, stream));
-        loop {
-            let (drive, mut recovered) = choice.read(config).await?;
-            let mounted = async {
-                let source = stream_dir(&drive, stream);
-                let mirror = Mirror::mount(&path, &source, copies.generation).await?;
-                mirror.supersede_others(self.generation).await.map(|()| mirror)
-            };
-            match mounted.await {
-                Ok(mirror) => {
-                    recovered.reader.continue_at(&path);
-                    return Ok((recovered, Some(mirror)));
-                }
-                Err(source) => {
-                    let error = DataDirError::Io { action: "open", path: drive.clone(), source };
-                    choice.reject(&drive, error.into());
-                }
+        let found = match all.get(&stream) {
+            Some(found) => found.clone(),
+            None => self.create(node, stream).await?,
+        };
+        let (equal, mut recovered) = recover(config, stream, &found.drives).await?;
+        let path = stream_dir(dir, stream);
+        let mounted = async {
+            let mirror = Mirror::mount(&path, &equal, found.generation).await?;
+            // The failed creation of a copy may have left its marker.
+            let is_new = !all.contains_key(&stream);
+            // Not at every start: a crash between the markers of two copies supersedes one of them.
+            if is_new || self.lacks_a_drive || equal.len() < found.drives.len() {
+                mirror.supersede_others(self.generation).await?;
+            }
+            Ok(mirror)
+        };
+        let failed = |source| DataDirError::Io { action: "open", path: equal[0].clone(), source };
+        let mirror = mounted.await.map_err(failed)?;
+        recovered.reader.continue_at(&path);
+        Ok((recovered, Some(mirror)))
+    }
+
+    /// Creates the empty copies of a new stream.
+    async fn create(&self, node: &NodeContext, stream: u16) -> Result<StreamCopies, DataDirError> {
+        let (mut drives, mut failure) = (Vec::new(), None);
+        for drive in ranked(node, stream, &[]) {
+            if drives.len() == node.config.drives.wal_copies {
+                break;
+            }
+            let path = stream_dir(&drive.path, stream);
+            match fs::mark_as_copy(&path, self.generation).await {
+                Ok(()) => drives.push(drive.path.clone()),
+                Err(source) => failure = Some(DataDirError::Io { action: "create", path, source }),
+            }
+        }
+        match failure {
+            Some(error) if drives.is_empty() => Err(error),
+            _ => Ok(StreamCopies { generation: self.generation, drives }),
+        }
+    }
+}
+
+/// Recovers the best of the copies on `drives`. Returns the directories that now hold that state.
+async fn recover(
+    config: &NodeConfig,
+    stream: u16,
+    drives: &[PathBuf],
+) -> Result<(Vec<PathBuf>, RecoveredStream), BootError> {
+    let (mut choice, mut first_recovered) = (CopyChoice::among(stream, drives).await?, None);
+    loop {
+        let (drive, recovered) = match choice.read(config).await {
+            Ok(read) => read,
+            Err(error) => {
+                // No copy can be read completely, but this one had all that a recovery needs.
+                let Some(drive) = first_recovered else { return Err(error) };
+                let (drive, recovered) =
+                    CopyChoice::among(stream, &[drive]).await?.read(config).await?;
+                return Ok((vec![stream_dir(&drive, stream)], recovered));
+            }
+        };
+        match equalize_peers(stream, &drive, &choice.peers_of(&drive)).await {
+            Ok(equal) => return Ok((equal, recovered)),
+            Err(source) => {
+                let path = stream_dir(&drive, stream);
+                choice.reject(&drive, DataDirError::Io { action: "read", path, source }.into());
+                first_recovered.get_or_insert(drive);
             }
         }
     }
+}
+
+/// Returns the directories that are equal to the copy on `drive`, or the error of reading that copy.
+async fn equalize_peers(stream: u16, drive: &Path, peers: &[PathBuf]) -> io::Result<Vec<PathBuf>> {
+    let mut equal = vec![stream_dir(drive, stream)];
+    for peer in peers {
+        let dir = stream_dir(peer, stream);
+        match fs::equalize(&equal[0], &dir).await {
+            Ok(()) => equal.push(dir),
+            Err(EqualizeError::Source(error)) => return Err(error),
+            Err(EqualizeError::Target(error)) => {
+                tracing::warn!(dir = %dir.display(), %error, "dropping a failed copy of the WAL");
+            }
+        }
+    }
+    Ok(equal)
 }
 
 /// The online drives, the best for `stream` first. Drives that hold a `current` copy keep it unless
@@ -104,12 +179,14 @@ pub(in crate::node) struct WalCopies {
     node: Arc<NodeContext>,
     stream: u16,
     mirror: Rc<Mirror>,
+    wal: Weak<Wal>,
 }
 
 impl WalCopies {
     /// Completes the copies of a stream that was just started, and keeps them complete.
-    pub async fn start(node: &Arc<NodeContext>, stream: u16, mirror: &Rc<Mirror>) {
-        let copies = WalCopies { node: node.clone(), stream, mirror: mirror.clone() };
+    pub async fn start(node: &Arc<NodeContext>, stream: u16, mirror: &Rc<Mirror>, wal: &Rc<Wal>) {
+        let (mirror, wal) = (mirror.clone(), Rc::downgrade(wal));
+        let copies = WalCopies { node: node.clone(), stream, mirror, wal };
         // A start redistributes the streams, so that an added drive gets its share.
         let wanted = copies.wanted(&[]);
         if copies.add_missing(&wanted).await {
@@ -183,6 +260,8 @@ impl WalCopies {
     /// Returns whether all wanted drives have a copy.
     async fn add_missing(&self, wanted: &[Arc<Drive>]) -> bool {
         let mut is_complete = !wanted.is_empty();
+        let is_unused =
+            |name: &str, pos| self.wal.upgrade().is_some_and(|it| it.is_after_end(name, pos));
         for drive in wanted {
             let dir = stream_dir(&drive.path, self.stream);
             if self.mirror.copies().contains(&dir) {
@@ -190,8 +269,8 @@ impl WalCopies {
             }
             // The copy must not recreate a drive that has just been removed.
             let attached = match data_dir::is_used(&drive.path).await {
-                Ok(true) if drive.is_online() => self.mirror.attach(&dir).await,
-                _ => Err(std::io::ErrorKind::NotFound.into()),
+                Ok(true) if drive.is_online() => self.mirror.attach(&dir, &is_unused).await,
+                _ => Err(io::ErrorKind::NotFound.into()),
             };
             match attached {
                 Ok(()) => tracing::info!(dir = %dir.display(), "the WAL has a copy here"),

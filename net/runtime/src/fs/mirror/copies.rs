@@ -7,11 +7,13 @@ use std::path::{Path, PathBuf};
 use std::rc::{Rc, Weak};
 use std::task::Poll;
 
+use super::equalize::UNFINISHED_FILE;
 use super::marker;
 use super::mount::MountedMirror;
 use super::open_file::MirroredFile;
 use crate::Mutant;
 use crate::sync::Semaphore;
+use crate::world::names;
 
 /// Operations in progress on one mirror.
 pub(super) const OPERATIONS_MAX: usize = 1024;
@@ -46,14 +48,21 @@ pub(super) fn no_copy_left() -> io::Error {
 }
 
 impl Mirror {
-    /// Mounts a mirror at `path` whose only copy is `source`, which has or gets this generation.
-    /// Call [`Mirror::supersede_others`] before the first write.
-    pub async fn mount(path: &Path, source: &Path, generation: u64) -> io::Result<MountedMirror> {
-        marker::mark_as_copy(source, generation).await?;
-        let member = Member { dir: source.to_owned(), is_complete: Cell::new(true) };
-        Ok(MountedMirror::new(Rc::new(Mirror {
+    /// Mounts a mirror at `path` with the copies in `dirs`, which must be equal and have this
+    /// generation. If another copy may have it too, call [`Mirror::supersede_others`] before the
+    /// first write.
+    ///
+    /// # Errors
+    /// If all the copies fail.
+    pub async fn mount(
+        path: &Path,
+        dirs: &[PathBuf],
+        generation: u64,
+    ) -> io::Result<MountedMirror> {
+        let member = |dir: &PathBuf| Rc::new(Member { dir: dir.clone(), is_complete: true.into() });
+        let mirror = Rc::new(Mirror {
             path: path.to_owned(),
-            members: RefCell::new(vec![Rc::new(member)]),
+            members: RefCell::new(dirs.iter().map(member).collect()),
             files: RefCell::default(),
             gate: Semaphore::new(OPERATIONS_MAX),
             marking: Semaphore::new(1),
@@ -61,7 +70,14 @@ impl Mirror {
             generation: Cell::new(generation),
             drops: Cell::new(0),
             recorded_drops: Cell::new(0),
-        })))
+        });
+        let confirm = |it: Rc<Member>, _| async move {
+            // A crash may have left it in any of the copies.
+            let _ = names::remove_file(&it.dir.join(UNFINISHED_FILE)).await;
+            marker::confirm(&it.dir, generation).await
+        };
+        mirror.on_all(confirm, drop).await?;
+        Ok(MountedMirror::new(mirror))
     }
 
     /// Marks the copies in use as newer than all others, with at least this generation.

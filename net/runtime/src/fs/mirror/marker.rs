@@ -37,6 +37,11 @@ pub async fn mark_as_copy(dir: &Path, generation: u64) -> io::Result<()> {
         names::create_dir_all(dir).await?;
         File::open(&path_of(dir, generation), &OpenOptions::REPLACE).await?.close().await?;
     }
+    confirm(dir, generation).await
+}
+
+/// Like [`mark_as_copy`], but fails unless `dir` is a complete copy already.
+pub(super) async fn confirm(dir: &Path, generation: u64) -> io::Result<()> {
     advance(dir, generation).await?;
     names::sync_dir(dir.parent().unwrap_or(dir)).await
 }

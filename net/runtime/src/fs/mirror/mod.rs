@@ -10,11 +10,12 @@
 //! - A complete copy holds one empty file `copy-<generation>`. After a copy was dropped, no
 //!   operation succeeds before the remaining copies durably have a higher generation. So every copy
 //!   of the highest generation holds all that was reported as durable, unless it was changed from
-//!   outside. Only the owner of the files can tell that, by comparing the copies before it mounts one.
+//!   outside. Only the owner of the files can tell that, by comparing the copies before it mounts them.
 //!
 //! | file | job |
 //! |---|---|
 //! | `copies.rs` | the copies of a mirror, and one operation on all of them |
+//! | `equalize.rs` | making the copies equal before they are mounted |
 //! | `marker.rs` | the generation of a copy on disk |
 //! | `mount.rs` | which paths are mirrored |
 //! | `names.rs` | operations on names |
@@ -22,6 +23,7 @@
 //! | `resync.rs` | adding a copy while the mirror is in use |
 
 mod copies;
+mod equalize;
 mod marker;
 mod mount;
 mod names;
@@ -29,6 +31,7 @@ mod open_file;
 mod resync;
 
 pub use copies::Mirror;
+pub use equalize::{EqualizeError, equalize};
 pub use marker::{copy_generation, mark_as_copy, remove_copy};
 pub(super) use mount::mirror_of_file;
 pub use mount::{MountedMirror, mirror_at, path_of_copy};

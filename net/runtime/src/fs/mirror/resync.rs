@@ -8,16 +8,22 @@ use std::io;
 use std::path::Path;
 use std::rc::Rc;
 
+use bytes::Bytes;
+
 use super::copies::{Member, Mirror, OPERATIONS_MAX, no_copy_left};
 use super::marker;
 use super::open_file::{Access, MirroredFile};
-use crate::fs::OpenOptions;
+use crate::fs::blocks::join_blocks;
+use crate::fs::{ALIGNMENT, OpenOptions, read_blocks};
 use crate::world::file::File;
 use crate::world::names;
 
 /// Bytes per step; a write to the mirror waits for at most one step.
-const STEP_BYTES: usize = 512 << 10;
+pub(super) const STEP_BYTES: usize = 512 << 10;
 const READ_WRITE: OpenOptions = OpenOptions { write: true, ..OpenOptions::READ };
+
+/// Whether the block at a position of the file with a name holds nothing that is needed.
+type IsUnused<'a> = &'a dyn Fn(&str, u64) -> bool;
 
 /// A file whose bytes the new copy still lacks.
 struct Pending {
@@ -28,23 +34,23 @@ struct Pending {
 
 impl Mirror {
     /// Makes `dir` one more complete copy. It must not be a copy of this mirror already. Must not
-    /// be cancelled.
-    pub async fn attach(self: &Rc<Self>, dir: &Path) -> io::Result<()> {
+    /// be cancelled. A block that no copy can read is an error, unless it `is_unused`.
+    pub async fn attach(self: &Rc<Self>, dir: &Path, is_unused: IsUnused<'_>) -> io::Result<()> {
         let _attaching = self.attaching.acquire(1).await;
         names::create_dir_all(dir).await?;
         marker::unmark(dir).await?;
         let target = Rc::new(Member { dir: dir.to_owned(), is_complete: false.into() });
-        let filled = self.fill(&target).await;
+        let filled = self.fill(&target, is_unused).await;
         if filled.is_err() {
             self.drop_member(&target);
         }
         filled
     }
 
-    async fn fill(self: &Rc<Self>, target: &Rc<Member>) -> io::Result<()> {
+    async fn fill(self: &Rc<Self>, target: &Rc<Member>, is_unused: IsUnused<'_>) -> io::Result<()> {
         let source = self.complete().into_iter().next().ok_or_else(no_copy_left)?;
         for pending in self.create_files(&source, target).await? {
-            self.copy_bytes(&pending, &source, target).await?;
+            self.copy_bytes(&pending, &source, target, is_unused).await?;
         }
         names::sync_dir(&target.dir).await?;
         let _marking = self.marking.acquire(1).await;
@@ -83,6 +89,10 @@ impl Mirror {
             }
             let file = MirroredFile::register(self, &entry.name, Access::Buffered(READ_WRITE));
             file.open_on(source).await?;
+            for other in self.complete().iter().filter(|it| !Rc::ptr_eq(it, source)) {
+                // It only supplies the blocks that the source cannot read.
+                let _ = file.open_on(other).await;
+            }
             pending.push(Pending { file, existed });
         }
         self.members.borrow_mut().push(target.clone());
@@ -100,15 +110,16 @@ impl Mirror {
         Pending { file, existed }: &Pending,
         source: &Rc<Member>,
         target: &Rc<Member>,
+        is_unused: IsUnused<'_>,
     ) -> io::Result<()> {
         let mut pos = 0;
         while file.name.borrow().is_some() {
             let _exclusive = self.gate.acquire(OPERATIONS_MAX).await;
-            let (from, to) = (file.buffered(source)?, file.buffered(target)?);
+            let to = file.buffered(target)?;
             file.is_being_copied.set(true);
-            let bytes = from.read_at(pos, STEP_BYTES).await?;
+            let bytes = read_step(file, pos, is_unused).await?;
             let len = bytes.len();
-            if len > 0 && !(*existed && to.read_at(pos, len).await? == bytes) {
+            if len > 0 && !(*existed && to.read_at(pos, len).await.is_ok_and(|it| it == bytes)) {
                 to.write_at(pos, vec![bytes]).await?;
             }
             file.is_being_copied.set(false);
@@ -124,5 +135,20 @@ impl Mirror {
             to.drop_cached(0, pos);
         }
         Ok(())
+    }
+}
+
+/// The bytes of one step from `pos`, from any complete copy.
+async fn read_step(file: &MirroredFile, pos: u64, is_unused: IsUnused<'_>) -> io::Result<Bytes> {
+    let error = match file.read_at(pos, STEP_BYTES).await {
+        Ok(bytes) => return Ok(bytes),
+        Err(error) => error,
+    };
+    let blocks = read_blocks(|pos, len| file.read_at(pos, len), pos, STEP_BYTES).await?;
+    let is_needed = |pos| file.name.borrow().as_ref().is_some_and(|name| !is_unused(name, pos));
+    let mut positions = blocks.iter().zip((pos..).step_by(ALIGNMENT));
+    match positions.any(|(block, pos)| block.is_none() && is_needed(pos)) {
+        true => Err(error),
+        false => Ok(join_blocks(&blocks)),
     }
 }
