@@ -168,6 +168,7 @@ mutants! {
     ShareGapsSkipped = "share-gaps-skipped",
     SnapshotClaimsTooMuch = "snapshot-claims-too-much",
     SnapshotWithoutData = "snapshot-without-data",
+    StartMountsOneWalCopy = "start-mounts-one-wal-copy",
     StartNotAnnounced = "start-not-announced",
     StaleEpochCommits = "stale-epoch-commits",
     StaleLogContinued = "stale-log-continued",

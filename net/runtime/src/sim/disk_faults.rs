@@ -6,7 +6,7 @@ use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use super::disk::Disk;
+use super::disk::{Disk, Inode};
 
 /// How often an operation that hangs checks whether the disk has returned.
 const HANG_POLL_INTERVAL: Duration = Duration::from_millis(50);
@@ -30,6 +30,9 @@ pub struct DiskFaults {
     pub stall_time: Duration,
     /// Operations on the paths with this pattern ([`FaultRule`]) do not end until it is removed.
     pub hung: Option<&'static str>,
+    /// The paths with this pattern complete so many more operations, reads included. All later ones
+    /// fail.
+    pub dying: Option<(&'static str, u64)>,
     /// The probability that a read, a write or a sync fails.
     pub read_error: f64,
     /// See `read_error`.
@@ -64,6 +67,7 @@ impl Default for DiskFaults {
             stall: 0.0,
             stall_time: Duration::from_millis(500),
             hung: None,
+            dying: None,
             read_error: 0.0,
             write_error: 0.0,
             sync_error: 0.0,
@@ -117,6 +121,29 @@ impl FaultRule {
 
     pub(super) fn covers(&self, operation: DiskOperation, path: &Path) -> bool {
         self.operation == operation && matches(&self.path, &path.to_string_lossy())
+    }
+}
+
+impl Disk {
+    /// Makes reads of the sector with this byte of a file fail, until the sector is written.
+    ///
+    /// # Panics
+    /// If there is no such file.
+    pub fn make_unreadable(&mut self, path: &Path, byte: u64) {
+        match self.find(path).as_deref() {
+            Ok(Inode::File(data)) => data.borrow_mut().make_unreadable(byte),
+            _ => panic!("{} is no file", path.display()),
+        }
+    }
+
+    /// Counts an operation against [`DiskFaults::dying`], and fails it if none is left.
+    pub(super) fn approach_death(&mut self, path: &Path) -> io::Result<()> {
+        if let Some((pattern, left)) = &mut self.faults_mut().dying
+            && matches(pattern, &path.to_string_lossy())
+        {
+            *left = left.checked_sub(1).ok_or_else(|| io::Error::other("the drive is dead"))?;
+        }
+        Ok(())
     }
 }
 

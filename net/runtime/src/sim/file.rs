@@ -71,7 +71,7 @@ pub(super) async fn operate(
         let failure = if kernel.chance(error) {
             Err(io::Error::other(format!("simulated failure of {operation:?}")))
         } else {
-            disk.apply_rules(operation, path)
+            disk.approach_death(path).and_then(|()| disk.apply_rules(operation, path))
         };
         (time, stall, failure)
     };
@@ -139,7 +139,10 @@ impl Handle {
             self.move_bytes(piece).await;
             self.operate(DiskOperation::Read, pos).await?;
         }
-        Ok(())
+        match self.data().borrow().is_readable(pos, len) {
+            true => Ok(()),
+            false => Err(io::Error::other("a sector is unreadable")),
+        }
     }
 
     /// Fails unless the disk has room for `growth` more bytes.

@@ -27,6 +27,7 @@ pub(super) struct FileData {
     content: Vec<u8>,
     undo: BTreeMap<u64, Sector>,
     failed_sectors: BTreeSet<u64>,
+    unreadable_sectors: BTreeSet<u64>,
     durable_len: usize,
     /// The number of whole-file snapshots taken; `stable_snapshot` is the newest durable one.
     snapshots: Cell<u64>,
@@ -76,6 +77,15 @@ impl FileData {
         &self.content[start..end]
     }
 
+    pub fn make_unreadable(&mut self, byte: u64) {
+        self.unreadable_sectors.insert(byte / SECTOR as u64);
+    }
+
+    pub fn is_readable(&self, pos: u64, len: usize) -> bool {
+        let sectors = pos / SECTOR as u64..(pos + len as u64).div_ceil(SECTOR as u64);
+        self.unreadable_sectors.range(sectors).next().is_none()
+    }
+
     pub fn write(&mut self, pos: u64, bytes: &[u8]) {
         if bytes.is_empty() {
             return;
@@ -89,6 +99,7 @@ impl FileData {
         // Writing makes whole pages dirty again.
         let pages = (start / PAGE * PAGE / SECTOR)..(end.next_multiple_of(PAGE) / SECTOR);
         self.failed_sectors.retain(|&sector| !pages.contains(&(sector as usize)));
+        self.unreadable_sectors.retain(|&sector| !pages.contains(&(sector as usize)));
         let (within, appended) = bytes.split_at(end.min(self.content.len()) - start);
         self.content[start..start + within.len()].copy_from_slice(within);
         self.content.extend_from_slice(appended);
@@ -98,6 +109,7 @@ impl FileData {
         let (low, high) = (len.min(self.content.len()), len.max(self.content.len()));
         self.remember(low, high);
         self.content.resize(len, 0);
+        self.unreadable_sectors.retain(|&sector| (sector as usize) < len.div_ceil(SECTOR));
     }
 
     /// Extends with zeros that are on stable storage at once; the file must be durable so far.

@@ -28,7 +28,8 @@
 //!
 //! Reads, writes and syncs fail at random or by a [`FaultRule`] for paths and operations. After a
 //! failed sync the data is readable but not durable, even after a later sync (as on Linux). Bits
-//! flip on demand ([`Disk::flip`]). A disk may be full (`capacity`), slow or hung, and a directory
+//! flip on demand ([`Disk::flip`]), and sectors become unreadable ([`Disk::make_unreadable`]). A disk
+//! may be full (`capacity`), slow, hung or `dying`, and a directory
 //! may go back to an earlier state ([`Disk::back_up`], [`Disk::restore`]). A drive with
 //! a bandwidth moves the bytes of reads and writes in the order of their arrival.
 //!

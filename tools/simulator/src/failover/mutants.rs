@@ -14,6 +14,7 @@ pub const CAUGHT: &[Mutant] = &[
     Mutant::RelocationDropsExtents,
     Mutant::RunningSyncShared,
     Mutant::RunsWhileVoterDown,
+    Mutant::StartMountsOneWalCopy,
     Mutant::SyncErrorNotShared,
     Mutant::UnwrittenIndexClaimed,
     Mutant::LostReportedAsAbsent,

@@ -17,6 +17,7 @@ use context::drives::Drive;
 use context::{DataDirError, NodeContext, data_dir, stream_dir};
 use local_store::wal::Wal;
 use replica::RecoveredStream;
+use runtime::Mutant;
 use runtime::fs::{self, EqualizeError, Mirror, MountedMirror};
 use runtime::task::{self, Class};
 use runtime::time::{Instant, sleep};
@@ -148,7 +149,7 @@ async fn recover(
 /// Returns the directories that are equal to the copy on `drive`, or the error of reading that copy.
 async fn equalize_peers(stream: u16, drive: &Path, peers: &[PathBuf]) -> io::Result<Vec<PathBuf>> {
     let mut equal = vec![stream_dir(drive, stream)];
-    for peer in peers {
+    for peer in peers.iter().filter(|_| !Mutant::StartMountsOneWalCopy.is_on()) {
         let dir = stream_dir(peer, stream);
         match fs::equalize(&equal[0], &dir).await {
             Ok(()) => equal.push(dir),

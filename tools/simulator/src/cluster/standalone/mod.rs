@@ -10,6 +10,8 @@ mod plan;
 mod rollback;
 #[cfg(test)]
 mod starts;
+#[cfg(test)]
+mod wal_copies;
 
 pub use node::SoleNode;
 pub(super) use plan::draw_plan;
