@@ -22,6 +22,7 @@ use slog::Logger;
 use crate::apply::{Event, Leadership, LeadershipChange, Outbox};
 use crate::commit_notices::CommitNotices;
 use crate::dropped_tail::DroppedTail;
+use crate::election_clock::ElectionClock;
 use crate::frame_kind::FrameKind;
 use crate::group_confirmation::Confirmation;
 use crate::group_log::{GroupLog, LogEntry};
@@ -29,9 +30,7 @@ use crate::group_memory::HeldInMemory;
 use crate::group_replica_acks::ReplicaAckRequests;
 use crate::group_responses::Responses;
 use crate::group_snapshot::Installing;
-use crate::group_stalls::Stalls;
 use crate::group_state::{EntryId, HardState, LogStart, Membership, Origin};
-use crate::group_timeout::Backoff;
 use crate::lost_entries::LostEntries;
 use crate::options::RaftOptions;
 use crate::replica_lag::LagLimit;
@@ -57,7 +56,7 @@ pub(crate) struct Group {
     pub(crate) limits: WindowLimits,
     /// With a lag limit, the leader takes no batches while more than this is uncommitted.
     pub(crate) uncommitted_bytes_max: usize,
-    pub(crate) election_seed: u64,
+    pub(crate) clock: ElectionClock,
     /// Initial capacity of the next window, based on the sizes of recent ones.
     pub(crate) window_capacity: usize,
     /// Local proposals that have not been delivered yet.
@@ -93,11 +92,6 @@ pub(crate) struct Group {
     pub(crate) installing: Option<Installing>,
     /// Ticks since snapshot offers were last repeated.
     pub(crate) offer_ticks: usize,
-    /// Ticks since this replica last knew a leader.
-    pub(crate) leaderless_ticks: usize,
-    pub(crate) leaderless_tick_divisor: usize,
-    pub(crate) backoff: Backoff,
-    pub(crate) stalls: Stalls,
     /// Tracks memory-durability entries that followers have staged.
     pub(crate) memory: HeldInMemory,
     /// Acknowledged entries that this replica has lost and not fetched again.
@@ -157,7 +151,7 @@ impl Group {
             replica: options.replica,
             limits: options.window_limits(),
             uncommitted_bytes_max: 2 * options.queued_bytes_max,
-            election_seed: options.election_seed,
+            clock: ElectionClock::new(id, options),
             window_capacity: 0,
             tickets: VecDeque::new(),
             unwritten: VecDeque::new(),
@@ -181,10 +175,6 @@ impl Group {
             rewriting: None,
             installing: None,
             offer_ticks: 0,
-            leaderless_ticks: 0,
-            leaderless_tick_divisor: options.leaderless_tick_divisor,
-            backoff: Backoff::default(),
-            stalls: Stalls::new(options),
             memory: HeldInMemory::default(),
             lost: None,
             lost_references: None,
@@ -326,7 +316,7 @@ impl Group {
 
     /// Whether no leader has been known for an election timeout, which outlasts a failover.
     pub fn is_leaderless(&self) -> bool {
-        self.leader().is_none() && self.leaderless_ticks >= self.raft.election_timeout()
+        self.leader().is_none() && self.clock.is_leaderless()
     }
 
     pub fn term(&self) -> Term {
@@ -363,11 +353,8 @@ impl Group {
 
     /// Advances the group's clock. A leader without peers does not need it.
     pub fn tick<W: FrameLog>(&mut self, wal: &W, out: &mut Outbox) -> Result<(), WalError> {
-        self.leaderless_ticks = match self.leader() {
-            Some(_) => 0,
-            None => self.leaderless_ticks.saturating_add(1),
-        };
-        if self.skips_tick() || (self.is_leader() && !self.has_peers()) {
+        let is_admitted = self.clock.admit_tick(self.term(), self.leader().is_some());
+        if !is_admitted || (self.is_leader() && !self.has_peers()) {
             return Ok(());
         }
         let log = &self.raft.raft_log;
@@ -378,7 +365,6 @@ impl Group {
         }
         self.tick_raft();
         self.notices.tick();
-        self.forget_silent_leader();
         if self.is_leader() {
             self.responses.ticks += 1;
             self.renew_offers();

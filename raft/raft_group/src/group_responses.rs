@@ -6,8 +6,6 @@
 
 use std::collections::BTreeMap;
 
-use raft::eraftpb::{Message, MessageType};
-
 use crate::group::Group;
 use crate::{AwaitedFollowers, ReplicaId};
 
@@ -17,7 +15,6 @@ use crate::{AwaitedFollowers, ReplicaId};
 pub(crate) struct Responses {
     /// Ticks since the election.
     pub ticks: u64,
-    last: BTreeMap<ReplicaId, u64>,
     /// The tick of each member's recently repeated large probe.
     probed: BTreeMap<ReplicaId, u64>,
     /// The member whose message is being handled.
@@ -26,11 +23,6 @@ pub(crate) struct Responses {
 }
 
 impl Responses {
-    /// The tick of a member's last response; `None` if it has not responded in this term.
-    pub fn last_of(&self, replica: ReplicaId) -> Option<u64> {
-        self.last.get(&replica).copied()
-    }
-
     /// Records a repeated large probe, unless the member has had one within `interval` ticks.
     pub fn admit_probe(&mut self, replica: ReplicaId, interval: u64) -> bool {
         self.probed.retain(|_, at| self.ticks - *at < interval);
@@ -44,20 +36,10 @@ impl Responses {
 }
 
 impl Group {
-    /// Records a member's message if it responds to this leader's append or heartbeat.
-    pub(crate) fn note_response(&mut self, message: &Message) {
-        let is_response = matches!(
-            message.get_msg_type(),
-            MessageType::MsgAppendResponse | MessageType::MsgHeartbeatResponse
-        );
-        if !is_response || !self.is_leader() || message.term != self.raft.term {
-            return;
-        }
-        let Responses { ticks, last, .. } = &mut self.responses;
-        if last.insert(ReplicaId(message.from), *ticks).is_none() {
-            // Dropping former members whenever the map grows bounds it by the size of the group.
-            last.retain(|replica, _| self.raft.prs().get(replica.0).is_some());
-        }
+    /// The [tick](Responses::ticks) of a member's last response to this leader; `None` if it has not
+    /// responded in this term.
+    pub(crate) fn responded_at(&self, replica: ReplicaId) -> Option<u64> {
+        self.responses.ticks.checked_sub(self.clock.silent_ticks(replica, self.term())?)
     }
 }
 

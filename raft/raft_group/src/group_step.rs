@@ -52,8 +52,7 @@ impl Group {
             return Ok(Ok(()));
         }
         self.restore_resent(&message, wal, out)?;
-        self.note_response(&message);
-        self.detect_stall(&message);
+        self.note_traffic(&message);
         self.note_readers(&message, out);
         self.note_unneeded(&message);
         self.withdraw_acknowledgements(&message);

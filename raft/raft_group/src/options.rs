@@ -49,7 +49,7 @@ pub struct RaftOptions {
     /// this. A leader that hears from no majority for this long steps down.
     pub election_ticks: usize,
     /// A group that stays without a leader counts only one in this many ticks. So does the
-    /// election timeout after a stall (`group_stalls.rs`).
+    /// election timeout after a stall (`election_clock.rs`).
     pub leaderless_tick_divisor: usize,
     /// Ticks between heartbeats.
     pub heartbeat_ticks: usize,

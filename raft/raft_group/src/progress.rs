@@ -65,7 +65,7 @@ impl GroupProgress {
                 replica,
                 matched: RaftIndex(at.matched),
                 voter: membership.has_voter(replica),
-                responded_at: group.responses.last_of(replica),
+                responded_at: group.responded_at(replica),
                 replication: match at.state {
                     ProgressState::Probe => Replication::Probe,
                     ProgressState::Replicate => Replication::Replicate,

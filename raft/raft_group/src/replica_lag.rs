@@ -198,7 +198,7 @@ impl Group {
                 matched: RaftIndex(at.matched),
                 bytes,
                 needs_snapshot: at.state == ProgressState::Snapshot,
-                responded_at: self.responses.last_of(replica),
+                responded_at: self.responded_at(replica),
                 is_bottleneck: majority_is_idle && exceeds && limit.in_sync.contains(&replica),
             }
         };

@@ -1,4 +1,4 @@
-//! Election timeouts: how long a replica waits for a leader before it campaigns.
+//! The order in which the voters of a group campaign, as pure functions of the election clock.
 //!
 //! Voters with equal timeouts split the vote, and independent random timeouts occasionally collide
 //! several times in a row. The voters of a group therefore divide the timeout range into slots: no
@@ -9,13 +9,10 @@
 //! During a membership change, replicas may disagree on the voter set, and two could pick the same
 //! slot in every term. In some terms, each replica therefore picks its timeout independently.
 
-use crate::group::Group;
 use crate::{Membership, RaftGroupId, ReplicaId, Term};
 
 /// In one of this many terms, replicas pick their timeouts independently instead of using slots.
 const INDEPENDENT_TERM_INTERVAL: u64 = 4;
-/// Election timeouts without a leader after which a group's clock slows down: two of the longest.
-const FAST_TIMEOUTS_MAX: usize = 4;
 
 fn hash(words: impl IntoIterator<Item = u64>) -> u64 {
     words.into_iter().fold(0x9e37_79b9_7f4a_7c15, |hash, word| {
@@ -25,7 +22,7 @@ fn hash(words: impl IntoIterator<Item = u64>) -> u64 {
 }
 
 /// A replica's election timeout, from `ticks` up to twice that.
-fn election_timeout(
+pub(crate) fn election_timeout(
     (seed, group, term): (u64, RaftGroupId, Term),
     (membership, replica): (&Membership, ReplicaId),
     ticks: usize,
@@ -47,55 +44,24 @@ fn voter_rank(membership: &Membership, replica: ReplicaId) -> (usize, usize) {
     (voters().filter(|voter| **voter < replica).count(), voters().count())
 }
 
-/// Lengthens the election timeout while terms pass without a leader. A term begins only after a
-/// majority has granted a pre-vote, so a group that merely lacks a majority does not back off.
-#[derive(Default)]
-pub(crate) struct Backoff {
-    term: u64,
-    /// The leaderless tick at which this replica first saw `term`.
-    began: usize,
-    failed_terms: usize,
-}
-
-impl Backoff {
-    const TERMS_PER_STEP: usize = 4;
-    const FACTOR_MAX: usize = 4;
-    /// A term that lasts this many default timeouts ends the backoff.
-    const RESET_TIMEOUTS: usize = 4 * Backoff::FACTOR_MAX;
-
-    /// The factor for the default timeout, which is `timeout` ticks, at this leaderless tick.
-    fn factor(&mut self, term: u64, tick: usize, timeout: usize) -> usize {
-        if tick == 0 || tick > self.began + Backoff::RESET_TIMEOUTS * timeout {
-            *self = Backoff { term, began: tick, failed_terms: 0 };
-        } else if term != self.term {
-            *self = Backoff { term, began: tick, failed_terms: self.failed_terms + 1 };
-        }
-        Backoff::FACTOR_MAX.min(1 + self.failed_terms / Backoff::TERMS_PER_STEP)
-    }
-}
-
-impl Group {
-    /// Whether the group lets this tick pass. An election takes two syncs and two round trips. If
-    /// that is longer than the timeout, each election is abandoned for the next, for ever.
-    pub(crate) fn skips_tick(&mut self) -> bool {
-        let (tick, timeout) = (self.leaderless_ticks, self.raft.election_timeout());
-        let divisor = self.leaderless_tick_divisor;
-        let factor = self.backoff.factor(self.raft.term, tick, timeout * divisor);
-        tick > FAST_TIMEOUTS_MAX * timeout && !tick.is_multiple_of(divisor * factor)
-    }
-
-    /// Overrides the random timeout that `raft` chose.
-    pub(crate) fn pin_election_timeout(&mut self) {
-        let election = (self.election_seed, self.id, self.term());
-        let ticks = self.raft.election_timeout();
-        let timeout = election_timeout(election, (self.membership(), self.replica), ticks);
-        self.raft.set_randomized_election_timeout(timeout);
-    }
+/// How many voters campaign before `replica` once they all suspect `leader`. The order rotates by
+/// group.
+pub(crate) fn campaign_rank(
+    group: RaftGroupId,
+    (membership, replica): (&Membership, ReplicaId),
+    leader: ReplicaId,
+) -> Option<usize> {
+    let voters = membership.voters.iter().filter(|voter| **voter != leader);
+    let mut voters: Vec<ReplicaId> = voters.copied().collect();
+    voters.sort_unstable();
+    let at = voters.iter().position(|voter| *voter == replica)?;
+    let first = (group.0 % voters.len() as u64) as usize;
+    Some((at + voters.len() - first) % voters.len())
 }
 
 #[cfg(test)]
 mod tests {
-    use super::{Backoff, INDEPENDENT_TERM_INTERVAL, election_timeout};
+    use super::{INDEPENDENT_TERM_INTERVAL, election_timeout};
     use crate::{Membership, RaftGroupId, ReplicaId, Term};
     use std::collections::BTreeSet;
 
@@ -117,16 +83,6 @@ mod tests {
             let waits: BTreeSet<usize> = waits(membership, replicas, term).into_iter().collect();
             assert_eq!(waits.len() as u64, replicas, "{waits:?} in term {term:?}");
             assert!(waits.iter().all(|ticks| (10..20).contains(ticks)));
-        }
-    }
-
-    #[test]
-    fn only_terms_that_keep_failing_lengthen_the_timeout() {
-        for end in [0, 1_000] {
-            let mut backoff = Backoff::default();
-            let factors = Vec::from_iter((0..17).map(|it| backoff.factor(it as u64, it * 20, 10)));
-            assert_eq!(factors, [1, 1, 1, 1, 2, 2, 2, 2, 3, 3, 3, 3, 4, 4, 4, 4, 4]);
-            assert_eq!(backoff.factor(16, end, 10), 1, "a leader or a long term ends it");
         }
     }
 
