@@ -27,7 +27,7 @@ install_tools() {
     command -v curl >/dev/null || wanted+=(curl)
     [ -d /usr/lib/postgresql ] || wanted+=(postgresql)
   fi
-  if [[ " $* " =~ \ (packages|image|compose|helm|kubernetes|migration|examples|tutorial|clusters|recovery|c-client|c-abi|bindings|telemetry)\  ]]; then
+  if [[ " $* " =~ \ (packages|image|compose|helm|kubernetes|migration|examples|tutorial|clusters|recovery|disks|c-client|c-abi|bindings|telemetry)\  ]]; then
     for need in ip:iproute2 curl:curl openssl:openssl man:man-db systemd-analyze:systemd pkg-config:pkg-config; do
       command -v "${need%:*}" >/dev/null || wanted+=("${need#*:}")
     done
@@ -37,6 +37,9 @@ install_tools() {
       command -v "${need%:*}" >/dev/null || wanted+=("${need#*:}")
     done
     [ -x /usr/lib/cni/bridge ] || wanted+=(containernetworking-plugins)
+  fi
+  if [[ " $* " == *" disks "* ]]; then
+    command -v mkfs.xfs >/dev/null || wanted+=(xfsprogs)
   fi
   if [[ " $* " == *" aarch64 "* ]] && [ "$(uname -m)" != aarch64 ]; then
     command -v aarch64-linux-gnu-gcc >/dev/null || wanted+=(gcc-aarch64-linux-gnu libc6-dev-arm64-cross)

@@ -12,10 +12,10 @@ from host import BINARY, REPOSITORY, WORK, Process, expect_mention, overlay_syst
 from reader import PROGRAMS
 
 ROOTS = WORK / "roots"
-OWN = "/etc/millrace /etc/systemd/system /var/lib/millrace /mnt/a /mnt/b"
+OWN = "/etc/millrace /etc/systemd/system /var/lib/millrace /mnt"
 STAND_INS = {
     "ssh": f"""cd "{ROOTS}/${{1#root@}}/home"; shift
-exec ip netns exec "$(cat ../namespace)" sh -ec 'for dir in {OWN}; do mount --bind ..$dir $dir; done; eval "$0"' "$*"
+exec ip netns exec "$(cat ../namespace)" sh -ec 'for dir in {OWN}; do mount --rbind ..$dir $dir; done; eval "$0"' "$*"
 """,
     "scp": f'host=${{3#root@}}; cp "$1" "$2" "{ROOTS}/${{host%:}}/home"',
     "systemctl": 'echo "$*" >>/etc/systemd/system/calls',
@@ -28,7 +28,7 @@ def prepare() -> Network:
     """Installs what the package does, for all hosts at once."""
     overlay_system_directories()
     sh("touch /usr/bin/millrace; mount --bind $1 /usr/bin/millrace", BINARY)
-    sh(f"mount -t tmpfs drives /mnt; mkdir -p {OWN} /usr/lib/systemd/system; cp $1 /usr/lib/systemd/system", UNIT)
+    sh(f"mkdir -p {OWN} /usr/lib/systemd/system; cp $1 /usr/lib/systemd/system", UNIT)
     run("sh", REPOSITORY / "deploy/debian/postinst", "configure")
     PROGRAMS.mkdir()
     (PROGRAMS / "java").symlink_to(sh("command -v java").strip())
@@ -60,7 +60,7 @@ class RemoteHost:
             run(*add, f"{address}/24")
         else:
             network.publish_name(address, own)
-        for directory in ["/home", *OWN.split()]:
+        for directory in ["/home", *OWN.split(), "/mnt/a", "/mnt/b"]:
             (self.root / directory[1:]).mkdir(parents=True)
         (self.root / "namespace").write_text(self.namespace)
         shutil.copy(REPOSITORY / "deploy/server.properties", self.root / "etc/millrace")
