@@ -275,9 +275,8 @@ impl LeadershipTransfers {
     /// the metadata leader is broken.
     ///
     /// Followers request the transfer in rotation, so there is one transferee at a time. A follower
-    /// that is itself cut off from the metadata leader makes no request. Nodes in maintenance ask
-    /// later, and those outside the ISR last. They must ask, because the leader's stale metadata may
-    /// keep them out for good. Raft completes a transfer only to a follower that has the whole log.
+    /// that is itself cut off from the metadata leader makes no request. Followers outside the
+    /// ISR ask too, because the leader's stale metadata may keep them out for good.
     fn replace_fenced_leaders(self: &Rc<Self>, image: &Image, statuses: &[GroupStatus]) {
         let me = image.node;
         let mut rounds = BTreeMap::new();
@@ -294,11 +293,10 @@ impl LeadershipTransfers {
             let seen = self.rounds_fenced.borrow().get(&group).map_or(1, |seen| seen + 1);
             rounds.insert(group, seen);
             let turn = view.voters[seen as usize % view.voters.len()];
-            let turns_skipped = match view.in_sync().contains(&me) {
-                true => u32::from(image.is_in_maintenance(me)),
-                false => 2,
-            };
-            if seen > ROUNDS_FENCED + turns_skipped * view.voters.len() as u32 && turn == me {
+            let (is_in_sync, is_in_maintenance) =
+                (view.in_sync().contains(&me), image.is_in_maintenance(me));
+            if turn == me && seen > takeover_delay(is_in_sync, is_in_maintenance, view.voters.len())
+            {
                 self.spawn(Class::Latency, async move |it: Rc<Self>| {
                     it.request_leadership_transfer(leader, group, me).await
                 });
@@ -369,7 +367,7 @@ impl LeadershipTransfers {
             let Some(host) = self.images.current().groups.get(&group).map(|view| view.shard) else {
                 return;
             };
-            let transfer = async move |there: Rc<Self>| there.transfer(group, replica_of(to));
+            let transfer = async move |there: Rc<Self>| there.grant(group, replica_of(to));
             return self.on(host, transfer).await;
         }
         let Some(shard) = self.peers.host_on(leader, group) else { return };
@@ -385,7 +383,17 @@ impl LeadershipTransfers {
         let is_voter =
             self.images.current().groups.get(&group).is_some_and(|it| it.voters.contains(&to));
         if group != METADATA_GROUP && is_voter {
-            self.transfer(group, replica_of(to));
+            self.grant(group, replica_of(to));
+        }
+    }
+
+    /// Starts a requested transfer if `to` responds and keeps up, which only the leader knows. A
+    /// transfer that cannot complete pauses writes for an election timeout, and requests repeat.
+    fn grant(&self, group: RaftGroupId, to: ReplicaId) {
+        let Some(progress) = self.raft.progress(group) else { return };
+        if progress.responds(to) && self.rounds_lagging(group, progress.term.0, to) < ROUNDS_LAGGING
+        {
+            self.transfer(group, to);
         }
     }
 
@@ -418,6 +426,14 @@ impl LeadershipTransfers {
         let seen = seen.get(&group).filter(|seen| seen.term == term);
         seen.and_then(|seen| seen.replicas.get(&replica)).map_or(0, |pace| pace.rounds_lagging)
     }
+}
+
+/// The rounds that a follower waits before it asks a fenced leader for the leadership. Members of
+/// the ISR come first, and on each side the nodes that are not in maintenance. Each rank leaves
+/// the one before it a whole rotation.
+fn takeover_delay(is_in_sync: bool, is_in_maintenance: bool, voters: usize) -> u32 {
+    let rank = 2 * u32::from(!is_in_sync) + u32::from(is_in_maintenance);
+    ROUNDS_FENCED + rank * voters as u32
 }
 
 pub(crate) fn is_led(status: &GroupStatus) -> bool {
@@ -453,4 +469,17 @@ fn transferee(
         (std::cmp::Reverse(offline(*replica)), is_ready, *matched)
     });
     best.map(|(replica, _)| *replica)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::takeover_delay;
+
+    #[test]
+    fn a_node_in_maintenance_asks_a_rotation_later_both_in_the_isr_and_outside_it() {
+        let ranks = [(true, false), (true, true), (false, false), (false, true)];
+        let delays =
+            ranks.map(|(is_in_sync, maintained)| takeover_delay(is_in_sync, maintained, 3));
+        assert!(delays.windows(2).all(|pair| pair[1] >= pair[0] + 3), "{delays:?}");
+    }
 }

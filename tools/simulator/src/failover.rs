@@ -6,6 +6,7 @@
 mod busy;
 mod extent_moves;
 mod extents;
+mod fenced_leader;
 pub mod mutants;
 mod needless_elections;
 mod sick_disks;
@@ -50,16 +51,28 @@ pub fn on_cluster<T: 'static>(
     settings: &'static str,
     test: impl AsyncFnOnce(Rc<Trio>) -> T + 'static,
 ) -> T {
+    on_nodes(seed, &["a", "b", "c"], settings, async move |trio| {
+        trio.create_topic("t", 1).await;
+        test(trio).await
+    })
+}
+
+/// Runs `test` on a cluster without topics. The first three nodes are the metadata voters.
+fn on_nodes<T: 'static>(
+    seed: u64,
+    names: &[&str],
+    settings: &'static str,
+    test: impl AsyncFnOnce(Rc<Trio>) -> T + 'static,
+) -> T {
     let world = World::with_seed(seed);
-    let nodes = ["a", "b", "c"].map(|name| world.add_node(name, DiskFaults::default())).to_vec();
-    let (contexts, leader) = (RefCell::new(vec![None; 3]), Cell::new(0));
+    let nodes = names.iter().map(|name| world.add_node(name, DiskFaults::default())).collect();
+    let (contexts, leader) = (RefCell::new(vec![None; names.len()]), Cell::new(0));
     let acknowledged = Notify::new();
     let trio =
         Rc::new(Trio { world: world.clone(), nodes, settings, contexts, leader, acknowledged });
     world.run(async move {
-        (0..3).for_each(|index| trio.start(index));
+        (0..trio.nodes.len()).for_each(|index| trio.start(index));
         trio.settle().await;
-        trio.create_topic("t", 1).await;
         test(trio).await
     })
 }
@@ -98,7 +111,8 @@ impl Trio {
     /// Waits until every node knows that all replicas are in sync.
     pub async fn settle(&self) {
         let is_settled = |node: &Arc<NodeContext>| {
-            let image = node.metrics.image().filter(|it| it.live_nodes().count() == 3);
+            let image =
+                node.metrics.image().filter(|it| it.live_nodes().count() == self.nodes.len());
             let groups = image.as_ref().map(|image| image.groups.iter().filter(|it| it.0.0 > 0));
             node.is_ready()
                 && groups.is_some_and(|mut all| {
