@@ -144,6 +144,29 @@ fn a_single_node_keeps_the_partitions_of_a_lost_drive_offline_and_serves_the_res
 }
 
 #[test]
+fn discarding_a_lost_drive_keeps_the_records_that_a_restored_stray_has() {
+    let dir = tempfile::tempdir().unwrap();
+    let place = &places(dir.path(), &[1])[0];
+    let node = Node::run(command(place, "", "ab"));
+    create(place, "t", 2, 1);
+    write(place, "t", 0..20);
+    let lost = partitions_on(place, 'a');
+    assert!(node.stop().success());
+
+    let name = format!("t-{}", lost.first().unwrap());
+    let stray = drive(place, 'b').join(format!("{name}.restored-stray"));
+    fs::rename(drive(place, 'a').join(name), stray).unwrap();
+    fs::remove_dir_all(drive(place, 'a')).unwrap();
+    let (node, log) = Node::run_listening(command(place, "", "ab"));
+    wait_offline(place, &lost);
+    fs::create_dir(drive(place, 'a')).unwrap();
+    log.wait_for("no other replica has them");
+    alter_broker(&node, "1", "millrace.log.dirs.discard.lost", "true");
+    wait_offline(place, &BTreeSet::new());
+    assert_eq!(read(place, "t"), (0..20).collect());
+}
+
+#[test]
 fn a_drive_that_the_node_creates_or_takes_as_a_replacement_is_locked_until_it_fails() {
     let dir = tempfile::tempdir().unwrap();
     let place = &places(dir.path(), &[1])[0];

@@ -14,7 +14,7 @@ use std::time::Duration;
 
 use cluster::{CHUNK_BYTES, ClusterShard, Peers, ReadBatches};
 use context::ShardContext;
-use local_store::log::{ReadRequest, RepairChunk};
+use local_store::log::{HoleKind, ReadRequest, RepairChunk};
 use metadata::PartitionId;
 use replica::{
     Checkpointer, DiskState, Membership, Obsolete, OnlineLog, Partition, PartitionReader,
@@ -120,18 +120,17 @@ impl Repairer {
         self.corrupt.borrow().len() >= REPAIRS_MAX
     }
 
-    /// The base offset of the partition's first lost range, or of its first segment that is known to
-    /// be corrupt or missing.
-    pub(crate) fn first_hole(&self, partition: &Partition) -> Option<i64> {
-        let lost = partition.state().lost_ranges().iter().next().map(|it| it.base_offset);
-        lost.into_iter().chain(self.first_corrupt_segment(partition)).min()
-    }
-
-    /// Like [`Repairer::first_hole`], without the lost ranges, whose monitor finds their segments.
-    pub(crate) fn first_corrupt_segment(&self, partition: &Partition) -> Option<i64> {
+    /// The base offset of the partition's first segment that awaits a repair. The monitor of lost
+    /// ranges finds their segments.
+    pub(crate) fn first_to_repair(&self, partition: &Partition) -> Option<i64> {
         let segments = (partition.id, i64::MIN)..=(partition.id, i64::MAX);
         let queued = self.corrupt.borrow().range(segments).next().map(|(_, base)| *base);
-        queued.into_iter().chain(partition.corrupt_segment()).min()
+        queued.into_iter().chain(partition.known_holes().segments_to_repair()).min()
+    }
+
+    /// The offset from which the replica does not count as a copy.
+    pub(crate) fn first_hole(&self, partition: &Partition) -> Option<i64> {
+        self.first_to_repair(partition).into_iter().chain(partition.known_holes().first()).min()
     }
 
     /// Whether the partition's repair is stuck on batches that no available replica has.
@@ -142,8 +141,8 @@ impl Repairer {
     /// Whether the segment that holds `offset` has failed a repair, and awaits the next one.
     pub(crate) fn is_stuck_at(&self, log: &OnlineLog, offset: i64) -> bool {
         let (id, queued) = (log.partition().id, self.corrupt.borrow());
-        let holds = |it: &Range<i64>| it.contains(&offset) && queued.contains(&(id, it.start));
-        self.is_stuck(id) && log.corrupt_offsets().iter().any(holds)
+        let holds = |it: Range<i64>| it.contains(&offset) && queued.contains(&(id, it.start));
+        self.is_stuck(id) && log.partition().known_holes().of(HoleKind::Corrupt).any(holds)
     }
 
     /// Forgets that a repair is stuck, and ends its backoff.
@@ -236,9 +235,12 @@ impl Repairer {
         // Records that all other replicas have deleted cannot be repaired.
         let start_elsewhere = log_start_of_peers(&self.peers, id).await;
         if let Some(start) = start_elsewhere {
-            partition.delete_records_at_checkpoint(Obsolete::DeletedByPeer(start));
+            partition.delete_records_at_checkpoint(&start);
         }
-        let start = partition.log_summary().start_offset.max(start_elsewhere.unwrap_or(0));
+        let start = partition
+            .log_summary()
+            .start_offset
+            .max(start_elsewhere.map_or(0, |it| it.end_offset()));
         let new_pipeline = || source.map(|source| self.copier.pipeline(source));
         let mut pipeline = new_pipeline();
         if let Some(offsets) = attempts.unavailable.clone().filter(|it| it.start >= start) {

@@ -135,6 +135,21 @@ pub fn log_of(partition: &Partition) -> Rc<Log> {
     partition.log.clone()
 }
 
+/// Lets a test delete the records before this offset.
+pub struct Before(pub i64);
+
+impl crate::Obsolete for Before {
+    fn end_offset(&self) -> i64 {
+        self.0
+    }
+}
+
+impl crate::SpillObsolete for Before {
+    fn end_offset(&self) -> i64 {
+        self.0
+    }
+}
+
 /// A transactional batch of producer 7 at offset 0.
 pub fn transactional_batch() -> Bytes {
     let producer = ProducerFields { producer_id: 7, producer_epoch: 0, base_sequence: 0 };

@@ -15,6 +15,15 @@ use crate::state::{RemoteState, change_remote};
 /// How often a leader checks whether its proposal is decided.
 const POLL_INTERVAL: Duration = Duration::from_millis(if cfg!(simulation) { 50 } else { 2 });
 
+/// The offset before which a committed change of the remote log has released the local records.
+struct InColdLog(i64);
+
+impl Obsolete for InColdLog {
+    fn end_offset(&self) -> i64 {
+        self.0
+    }
+}
+
 /// Proposes and applies the changes of remote logs.
 pub(crate) struct Changes {
     pub images: Images,
@@ -29,13 +38,20 @@ impl Changes {
             .unwrap_or_else(|e| panic!("remote change of {:?}: {e}", partition.id));
         let released = change_remote(partition, |remote| remote.apply(change));
         if let Some(offset) = released {
-            self.release_local(partition, offset);
+            self.release_local(partition, &InColdLog(offset));
         }
     }
 
-    /// Gives up the local records before `offset`; the retention task deletes their segments.
-    pub fn release_local(&self, partition: &Partition, offset: i64) {
-        if partition.delete_records(Obsolete::InColdLog(offset)) {
+    /// Does nothing, unless a mutant releases an upload before it is committed.
+    pub fn note_uploaded(&self, partition: &Partition, end_offset: i64) {
+        if runtime::Mutant::DeleteBeforeUploadCommits.is_on() {
+            self.release_local(partition, &InColdLog(end_offset));
+        }
+    }
+
+    /// Gives up local records; the retention task deletes their segments.
+    fn release_local(&self, partition: &Partition, proof: &InColdLog) {
+        if partition.delete_records(proof) {
             self.observers.notify(|it| it.log_start_advanced(partition.id));
         }
     }

@@ -127,9 +127,7 @@ impl Uploader {
         let class = if is_lagging { IoClass::Recovery } else { IoClass::Upkeep };
         let written = class.run(upload.write_objects()).await;
         let written = upload.end(written).await;
-        if Mutant::DeleteBeforeUploadCommits.is_on() {
-            self.changes.release_local(partition, end_offset);
-        }
+        self.changes.note_uploaded(partition, end_offset);
         let Some(segment) = written else { return false };
         let add = |version, log_start| RemoteChange::Add { version, log_start, segment };
         let is_committed = self.changes.commit(partition, leader_epoch, add).await;

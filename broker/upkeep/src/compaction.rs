@@ -382,7 +382,11 @@ mod tests {
             let mut config = (**partition.state().config()).clone();
             config.cleanup_policy.compact = true;
             change_state(&partition, |state| state.reconfigure(Arc::new(config)));
-            let mut resetting = Box::pin(shard.reassigned.reset_partition(&partition, 5));
+            let mut resetting = Box::pin(shard.reassigned.reset_partition(
+                &partition,
+                5,
+                &replica::fixture::Before(5),
+            ));
             let replacement = loop {
                 let done = poll_fn(|cx| Poll::Ready(resetting.as_mut().poll(cx))).await;
                 let there = shard.partitions.get(id).unwrap();

@@ -45,7 +45,9 @@ impl CompactionPeers {
             Some(partition) if partition.is_offline() => (0, partition.log_summary().is_closed),
             // Compaction skips a corrupt segment, and reads of it rely on the others' tombstones.
             Some(it) => (
-                it.log_summary().cleaned_offset.min(it.corrupt_segment().unwrap_or(i64::MAX)),
+                it.log_summary()
+                    .cleaned_offset
+                    .min(it.known_holes().first_uncleanable().unwrap_or(i64::MAX)),
                 false,
             ),
         };

@@ -20,7 +20,7 @@ mod strays;
 
 pub use compaction_peers::CleanedOffset;
 pub use disk_monitor::DiskMonitor;
-pub use log_start_peers::log_start_of_peers;
+pub use log_start_peers::{PeerLogStart, log_start_of_peers};
 pub use parts::Upkeep;
 pub use strays::{
     ReassignedDirs, Stray, StrayDirs, UNCOMMITTED_PREFIX, delete_stray, list_strays, partition_of,

@@ -32,11 +32,25 @@ impl PeerCall for LogStart {
     type Response = i64;
 }
 
+/// The log start offset that another replica has reported.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct PeerLogStart(i64);
+
+impl Obsolete for PeerLogStart {
+    fn end_offset(&self) -> i64 {
+        self.0
+    }
+}
+
+async fn ask(peers: &Peers, replica: PeerId, id: PartitionId) -> Result<PeerLogStart, CallError> {
+    peers.call_remote(replica, LogStart(id), REPLICA_WAIT_MAX).await.map(PeerLogStart)
+}
+
 /// The lowest log start offset among the other replicas that respond.
-pub async fn log_start_of_peers(peers: &Peers, id: PartitionId) -> Option<i64> {
-    let mut starts: Vec<i64> = Vec::new();
+pub async fn log_start_of_peers(peers: &Peers, id: PartitionId) -> Option<PeerLogStart> {
+    let mut starts = Vec::new();
     for replica in peers.other_replicas(id) {
-        starts.extend(peers.call_remote(replica, LogStart(id), REPLICA_WAIT_MAX).await);
+        starts.extend(ask(peers, replica, id).await);
     }
     starts.into_iter().min()
 }
@@ -83,9 +97,9 @@ impl LogStartPeers {
 
     /// Returns whether the leader responded.
     async fn adopt_log_start(&self, leader: PeerId, partition: &Partition) -> bool {
-        match self.peers.call_remote(leader, LogStart(partition.id), REPLICA_WAIT_MAX).await {
+        match ask(&self.peers, leader, partition.id).await {
             Ok(start) => {
-                partition.delete_records_at_checkpoint(Obsolete::DeletedByPeer(start));
+                partition.delete_records_at_checkpoint(&start);
                 true
             }
             Err(error) => matches!(error, CallError::Failed(_)),

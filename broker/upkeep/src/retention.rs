@@ -20,7 +20,7 @@ use local_store::wal::Wal;
 use metadata::{FormatVersion, PartitionId};
 use replica::{
     Backlog, Checkpointer, ColdReader, DiskState, Hook, LogStartProposer, Maintenance, Observers,
-    Obsolete, OnlineLog, Partition, Partitions, ProducerLimiter, ReplicaObserver, SegmentErrors,
+    OnlineLog, Partition, Partitions, ProducerLimiter, ReplicaObserver, SegmentErrors,
     pause_between_passes,
 };
 use runtime::Mutant;
@@ -144,8 +144,7 @@ impl Retention {
             if !partition.state().may_have_cold_log()
                 && (self.is_sole_replica(partition.id) || Mutant::RetentionPerReplica.is_on())
             {
-                expired
-                    .inspect(|it| partition.delete_records_at_checkpoint(Obsolete::Expired(*it)));
+                expired.inspect(|it| partition.delete_records_at_checkpoint(it));
             } else if partition.state().leads() {
                 self.log_start.replicate_log_start(&partition, expired).await;
             } else if expired.is_some()
@@ -311,7 +310,7 @@ mod tests {
             log.hibernate().await.unwrap();
             keep_segments(log, 0..1).await.unwrap();
             assert_eq!(log.delete_segments(0, &[]).await.unwrap().deleted_segments, 1);
-            assert_eq!((log.log_start_offset(), log.first_known_hole()), (35, None));
+            assert_eq!((log.log_start_offset(), log.known_holes().first()), (35, None));
         });
     }
 

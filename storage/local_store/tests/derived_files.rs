@@ -11,6 +11,7 @@ use record::{BatchBuilder, BatchHeader};
 
 use crate::compacted::{MAP_BYTES, NOW, open};
 use crate::scratch::{Image, put_image, take_image};
+use crate::scrub::unrepairable;
 use crate::transactions::Writer;
 
 /// A stopped log in which the transactions of three producers overlap and span segments.
@@ -118,7 +119,7 @@ fn removed_indexes_change_no_outcome_and_are_rebuilt_as_they_were() {
                 for (name, bytes) in stopped.image.iter().filter(|it| it.0.ends_with("index")) {
                     assert_eq!(rebuilt.get(name), Some(bytes), "{case}: {name}");
                 }
-                assert_eq!(stopped.writer.log.corrupt_segment(), None, "{case}");
+                assert_eq!(stopped.writer.log.known_holes().first_uncleanable(), None, "{case}");
             }
         }
     });
@@ -228,8 +229,8 @@ fn a_corrupt_batch_hides_the_outcome_of_other_batches_only_if_it_may_be_a_marker
                 offset == corrupt || (is_marker && (offset..=marker).contains(&corrupt))
             };
             stopped.check(&format!("batch {corrupt}"), false, is_unknown).await;
-            let unrepairable = stopped.writer.log.unrepairable_segments().await.unwrap();
-            assert_eq!(unrepairable, [], "no other replica was asked");
+            let marked = unrepairable(&stopped.writer.log).await;
+            assert_eq!(marked, [], "no other replica was asked");
         }
     });
 }

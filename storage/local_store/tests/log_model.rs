@@ -8,7 +8,7 @@ use crate::scratch;
 use crate::scratch::Scratch;
 use bytes::Bytes;
 use local_store::log::{
-    Log, LogConfig, LogError, LogState, LogStore, Proof, ReadRequest, RenameReason, Retained,
+    Log, LogConfig, LogError, LogState, LogStore, ReadRequest, RenameReason, Retained,
 };
 use proptest::prelude::*;
 use record::{BatchBuilder, Codec, ProducerFields};
@@ -279,7 +279,10 @@ fn deleted_files_are_removed_in_the_background() {
             log.append(&[bytes], &[]).await.unwrap();
         }
         store
-            .remove_logs(std::slice::from_ref(&log), RenameReason::Deletion(Proof::TopicDeleted))
+            .remove_logs(
+                std::slice::from_ref(&log),
+                RenameReason::deletion(crate::scratch::TestData),
+            )
             .await
             .unwrap();
         assert!(matches!(log.append(&[], &[]).await, Err(LogError::Deleted { .. })));

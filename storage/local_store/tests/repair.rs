@@ -163,7 +163,7 @@ fn repair_of_a_compacted_log_rewrites_all_closed_segments_and_the_corrupt_one_la
         log.set_config(Rc::new(LogConfig { compact: true, ..small() }));
         let later = log.compact(NOW, CompactionBounds::NONE, 1 << 20).await.unwrap();
         assert!(later.bytes_after < later.bytes_before);
-        assert_eq!(log.corrupt_segment(), Some(0));
+        assert_eq!(log.known_holes().first_uncleanable(), Some(0));
 
         let mut ends = Vec::new();
         let source = |offsets: Range<i64>| {
@@ -172,7 +172,7 @@ fn repair_of_a_compacted_log_rewrites_all_closed_segments_and_the_corrupt_one_la
         };
         let state = repair(&log, 0, source).await.unwrap();
         assert_eq!(ends.last(), ends.iter().min());
-        assert_eq!((log.corrupt_segment(), state.cleaned_offset), (None, 0));
+        assert_eq!((log.known_holes().first_uncleanable(), state.cleaned_offset), (None, 0));
         check(&log, &model).await;
 
         log.compact(NOW, CompactionBounds::NONE, 1 << 20).await.unwrap();
@@ -236,10 +236,10 @@ fn a_multi_segment_repair_resumes_after_a_restart_and_timestamp_lookups_fail_unt
 
         let log = open_replica(&dir, state);
         log.apply_retention(0).await.unwrap();
-        let rest = log.corrupt_segment().expect("detected without a read");
+        let rest = log.known_holes().first_uncleanable().expect("detected without a read");
         assert!(rest > 4);
         repair(&log, rest, |offsets| piece(&model, offsets)).await.unwrap();
-        assert_eq!(log.corrupt_segment(), None);
+        assert_eq!(log.known_holes().first_uncleanable(), None);
         check(&log, &model).await;
     });
 }

@@ -8,7 +8,7 @@ use crate::model::{NOW, everything, store};
 use crate::scratch;
 use crate::scratch::Scratch;
 use bytes::Bytes;
-use local_store::log::{Log, LogConfig, LogError, LogState, LogStore, Proof, RenameReason};
+use local_store::log::{Log, LogConfig, LogError, LogState, LogStore, RenameReason};
 use record::Codec;
 
 fn batch(offset: i64) -> Bytes {
@@ -57,14 +57,14 @@ fn a_late_deletion_keeps_the_files_of_a_recreated_topic() {
         old.append(&[batch(0), batch(1)], &[]).await.expect("write succeeds");
         new.append(&[batch(0)], &[]).await.expect("write succeeds");
         store
-            .remove_logs(&[old], RenameReason::Deletion(Proof::Expired))
+            .remove_logs(&[old], RenameReason::deletion(crate::scratch::TestData))
             .await
             .expect("deletion succeeds");
         new.append(&[batch(1)], &[]).await.expect("write succeeds");
         new.sync().await.expect("the files exist");
         assert_eq!(new.read(everything(1)).await.expect("data exists").bytes, batch(1));
         store
-            .remove_logs(&[new], RenameReason::Deletion(Proof::Expired))
+            .remove_logs(&[new], RenameReason::deletion(crate::scratch::TestData))
             .await
             .expect("deletion succeeds");
         assert!(!runtime::fs::exists(&dir).await.expect("existence check"));
@@ -82,7 +82,7 @@ fn a_topic_with_the_longest_name_is_deleted_and_recreated() {
         first.append(&[batch(0)], &[]).await.expect("write succeeds");
         second.append(&[batch(0)], &[]).await.expect("the old directory is renamed");
         store
-            .remove_logs(&[second], RenameReason::Deletion(Proof::Expired))
+            .remove_logs(&[second], RenameReason::deletion(crate::scratch::TestData))
             .await
             .expect("deletion succeeds");
         assert!(!runtime::fs::exists(&dir).await.expect("existence check"));
@@ -104,7 +104,7 @@ fn a_late_write_to_a_deleted_topic_does_not_truncate_the_recreated_topic() {
         let written = old.append(&[batch(1)], &[]).await;
         assert!(matches!(written, Err(LogError::Deleted { .. })), "{written:?}");
         store
-            .remove_logs(&[old], RenameReason::Deletion(Proof::Expired))
+            .remove_logs(&[old], RenameReason::deletion(crate::scratch::TestData))
             .await
             .expect("already deleted");
         assert_eq!(new.read(everything(1)).await.expect("data exists").bytes, batch(1));

@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::rc::Rc;
 
-use local_store::log::{CompactionBounds, Log, LogConfig, LogError, LogState, marked_segments_in};
+use local_store::log::{CompactionBounds, HoleKind, Log, LogConfig, LogError, LogState};
 use record::{BatchHeader, Codec};
 
 use crate::model::{Model, NOW, check, everything, open, read_from, small, store};
@@ -56,6 +56,11 @@ impl Written {
     }
 }
 
+/// The offsets of the segments that no replica could make up for.
+pub async fn unrepairable(log: &Log) -> Vec<std::ops::Range<i64>> {
+    log.load_holes().await.unwrap().of(HoleKind::Unrepairable).collect()
+}
+
 /// Base offsets of the corrupt segments, and how many segments had their indexes rebuilt.
 async fn scrub(log: &Log) -> (Vec<i64>, usize) {
     let (mut offset, mut corrupt, mut rebuilt) = (0, Vec::new(), 0);
@@ -100,7 +105,7 @@ fn a_missing_segment_fails_reads_lookups_and_scrubs_even_after_compaction() {
                 for _ in 0..2 {
                     log.compact(NOW, CompactionBounds::NONE, 1 << 20).await.unwrap();
                 }
-                assert!(log.corrupt_segment().is_some(), "{case}");
+                assert!(log.known_holes().first_uncleanable().is_some(), "{case}");
                 assert_eq!(log.log_start_offset(), 0, "{case}");
                 for offset in [first, end - 1] {
                     assert!(is_corrupt(log.read(everything(offset)).await), "{case}");
@@ -161,6 +166,34 @@ fn a_lookup_by_timestamp_rebuilds_a_missing_or_truncated_time_index() {
             let found = log.offset_for_timestamp(last / 3).await.unwrap();
             assert_eq!(found.map(|hit| hit.offset), Some(last), "{length:?}");
             assert_eq!(take_image(&log.dir()).await, written.image, "{length:?}");
+        }
+    });
+}
+
+#[test]
+fn a_corrupt_segment_does_not_expire_by_its_truncated_time_index() {
+    runtime::block_on(async {
+        let written = Written::new().await;
+        let (name, largest) = (written.name(1, "log"), written.bases[2] / 3 - 1);
+        let batches = record::batches(&written.image[&name]);
+        let last_bytes = batches.last().unwrap().unwrap().header.size;
+        let last = written.image[&name].len() - last_bytes;
+        for case in ["first record", "last record", "last header", "no last batch"] {
+            let change = |image: &mut Image| {
+                image.get_mut(&written.name(1, "timeindex")).unwrap().truncate(12);
+                let segment = image.get_mut(&name).unwrap();
+                match case {
+                    "first record" => segment[100] ^= 1,
+                    "last record" => segment[last + 100] ^= 1,
+                    "last header" => segment[last + 8] = 0x7f,
+                    _ => segment.truncate(last),
+                }
+            };
+            let dir = written.open(change).await.dir();
+            let log = open(&store(), &dir, LogConfig { retention_ms: 0, ..small() }, written.state);
+            assert_eq!(log.expired_until(largest).await.unwrap(), Some(written.bases[1]), "{case}");
+            let later = runtime::time::wall_clock_ms() + 60_000;
+            assert_eq!(log.expired_until(later).await.unwrap(), Some(log.end_offset()), "{case}");
         }
     });
 }
@@ -234,15 +267,19 @@ fn a_skipped_segment_stays_unrepairable_after_a_restart_until_it_is_deleted() {
         let (name, offsets) = (written.name(1, "log"), written.bases[1]..written.bases[2]);
         let log = written.open(|it| it.get_mut(&name).unwrap()[8] = 0x7f).await;
         log.resume_point(0).await.unwrap();
-        assert_eq!(log.unrepairable_segments().await.unwrap(), []);
+        assert_eq!(unrepairable(&log).await, []);
         log.resume_point(offsets.start).await.unwrap();
 
         let log = open(&store(), &log.dir(), small(), written.state);
-        assert_eq!(log.unrepairable_segments().await.unwrap(), std::slice::from_ref(&offsets));
+        assert_eq!(unrepairable(&log).await, std::slice::from_ref(&offsets));
+        let holes = log.known_holes();
+        assert_eq!(holes.first(), Some(offsets.start), "the replica is no copy of these records");
+        assert_eq!(Vec::from_iter(holes.segments_to_repair()), [offsets.start]);
         log.delete_before(offsets.end);
         log.mark_checkpointed(&log.sync().await.unwrap());
         log.delete_segments(NOW, &[]).await.unwrap();
-        assert_eq!(marked_segments_in(&log.dir()).await.unwrap(), [0; 0]);
+        assert!(take_image(&log.dir()).await.keys().all(|name| !name.ends_with(".unrepairable")));
+        assert!(log.known_holes().is_empty());
     });
 }
 
@@ -262,7 +299,7 @@ fn an_appended_missing_range_is_an_error_after_a_restart_and_gone_without_a_chec
         log.append(&[model.append(&[99], 10, Codec::None)], &[]).await.unwrap();
         let log = open(&store(), &log.dir(), small(), log.sync().await.unwrap());
         assert!(is_corrupt(log.read(everything(missing.end - 1)).await));
-        assert_eq!(log.corrupt_segment(), Some(missing.start));
+        assert_eq!(log.known_holes().first_uncleanable(), Some(missing.start));
         assert_eq!(read_from(&log, missing.end, 700).await, model.from(missing.end));
     });
 }

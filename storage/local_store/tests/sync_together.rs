@@ -5,9 +5,7 @@ use std::rc::Rc;
 
 use crate::scratch::{Scratch, take_image};
 use bytes::Bytes;
-use local_store::log::{
-    Leave, Log, LogConfig, LogState, LogStore, LogStoreOptions, Proof, RenameReason,
-};
+use local_store::log::{Leave, Log, LogConfig, LogState, LogStore, LogStoreOptions, RenameReason};
 use record::{BatchBuilder, ProducerFields};
 
 const TOPIC: [u8; 16] = *b"0123456789abcdef";
@@ -120,7 +118,7 @@ fn a_deleted_log_has_no_state_and_does_not_disturb_the_others() {
         store.make_dirs(&logs).await.expect("directories are created");
         append(&logs, 1).await;
         store
-            .remove_logs(&logs[1..2], RenameReason::Deletion(Proof::TopicDeleted))
+            .remove_logs(&logs[1..2], RenameReason::deletion(crate::scratch::TestData))
             .await
             .expect("deletion succeeds");
         let states = store.sync_all(&logs, Leave::Open).await.expect("the others are durable");

@@ -104,7 +104,12 @@ fn a_copy_stops_when_log_entries_advance_its_partition() {
             .fetch_copy(OTHER, &partition, &copy, &mut copied, false)
             .await;
         assert!(matches!(fetched, Err(CopyError::NotNeeded)), "{fetched:?}");
-        let begun = bench.shard.reassigned.reset_partition(&partition, 1).await.unwrap();
+        let begun = bench
+            .shard
+            .reassigned
+            .reset_partition(&partition, 1, &replica::fixture::Before(1))
+            .await
+            .unwrap();
         assert!(Rc::ptr_eq(&begun, &partition), "existing data is kept");
     });
 }
@@ -141,7 +146,7 @@ fn the_copied_state_keeps_its_bytes() {
     check::<GroupState>(
         b"\x01\x02\x01TTTTTTTTTTTTTTTT\x06\x08\x0a\x01\x07",
         "GroupState { applied: 1, metadata: 2, partitions: [PartitionCopy { topic: ID, index: \
-         3, log_start: 4, end: 5, producers: [7], remote: RemoteMark { version: 0, start: 0 } \
-         }] }",
+         3, log_start: SourceLogStart(4), end: 5, producers: [7], remote: RemoteMark { version: \
+         0, start: 0 } }] }",
     );
 }

@@ -139,10 +139,11 @@ impl PartitionCopier {
             }
             None => LeaderEpochs::default(),
         };
-        if partition.state().high_watermark() < copy.log_start {
+        if partition.state().high_watermark() < copy.log_start.end_offset() {
             let begin = self.begin_of_copy(peer, copy).await?;
             if partition.state().high_watermark() < begin {
-                partition = self.reassigned.reset_partition(&partition, begin).await?;
+                partition =
+                    self.reassigned.reset_partition(&partition, begin, &copy.log_start).await?;
             }
         }
         partition.merge_epochs(&remote_epochs);
@@ -163,7 +164,7 @@ impl PartitionCopier {
             let producers = self.producers.restore(&copy.producers);
             partition.adopt_producers(copy.end, producers.map_err(CopyError::Invalid)?);
         }
-        partition.delete_records(Obsolete::DeletedByPeer(copy.log_start));
+        partition.delete_records(&copy.log_start);
         partition.wake(partition.state().announce());
         Ok(())
     }
@@ -218,7 +219,7 @@ impl PartitionCopier {
             };
             let bytes_max = CHUNK_BYTES.min(chunk);
             // The first batch may begin below the log start offset, where reads are rejected.
-            let offset = copied.end.max(copy.log_start);
+            let offset = copied.end.max(copy.log_start.end_offset());
             let ask = ReadBatches { topic, index, offset, bytes_max, can_wait, end: copy.end };
             let current = self.partitions.get(id).ok_or(CopyError::NotNeeded)?;
             let to = Destination::extending(&current, copied.end);
@@ -290,10 +291,11 @@ impl PartitionCopier {
     /// The base offset of the batch that contains the log start offset: only whole batches are
     /// copied.
     async fn begin_of_copy(&self, peer: PeerId, copy: &PartitionCopy) -> Result<i64, CopyError> {
-        if copy.log_start >= copy.end {
-            return Ok(copy.log_start);
+        let PartitionCopy { topic, index, log_start, end, .. } = *copy;
+        let offset = log_start.end_offset();
+        if offset >= end {
+            return Ok(offset);
         }
-        let PartitionCopy { topic, index, log_start: offset, end, .. } = *copy;
         let ask = ReadBatches { topic, index, offset, bytes_max: 1, can_wait: false, end };
         Ok(self.copier.batch_start(peer, ask).await?.unwrap_or(offset))
     }

@@ -174,11 +174,9 @@ impl CopySource {
     async fn checkpointed_end(&self, id: PartitionId) -> Option<i64> {
         let partition = self.partitions.get(id)?;
         let log = OnlineLog::of(&partition).ok()?;
-        log.list_segments().await.ok()?;
+        log.load_holes().await.ok()?;
         let end = partition.log_summary().checkpointed_end;
-        // The repairer forgets the segments of an only replica that no stray has.
-        let holes = [self.repairer.first_hole(&partition), log.first_known_hole()];
-        Some(holes.into_iter().flatten().fold(end, i64::min))
+        Some(self.repairer.first_hole(&partition).map_or(end, |hole| hole.min(end)))
     }
 }
 

@@ -1,15 +1,26 @@
 //! The state of a partition, as a source describes it to the replica that copies it.
 
 use metadata::{PartitionId, TopicId};
-use replica::Partition;
+use replica::{Obsolete, Partition};
 use serde::{Deserialize, Serialize};
+
+/// The log start offset that the source of a copy has read from its own replica.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+#[serde(transparent)]
+pub(crate) struct SourceLogStart(i64);
+
+impl Obsolete for SourceLogStart {
+    fn end_offset(&self) -> i64 {
+        self.0
+    }
+}
 
 /// A replica's state of one partition.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct PartitionCopy {
     pub topic: TopicId,
     pub index: i32,
-    pub log_start: i64,
+    pub log_start: SourceLogStart,
     pub end: i64,
     /// Idempotent producers at `end`.
     pub producers: Vec<u8>,
@@ -30,9 +41,9 @@ impl PartitionCopy {
             topic: partition.id.topic,
             index: partition.id.index,
             // A sole replica may have decided on a start offset that awaits its checkpoint.
-            log_start: state
-                .log_start_offset()
-                .max(partition.log_summary().next_start_offset.min(end)),
+            log_start: SourceLogStart(
+                state.log_start_offset().max(partition.log_summary().next_start_offset.min(end)),
+            ),
             end,
             producers: state.producers().snapshot(end),
             remote: RemoteMark::of(partition),

@@ -11,10 +11,13 @@ use context::drives::Drive;
 use context::{Images, Router, ShardContext, Sharded};
 use futures_util::future::LocalBoxFuture;
 use local_store::log::{
-    FUTURE_DIR_SUFFIX, LogError, LogStore, Proof, RenameReason, last_batch_in, rename_dirs,
+    FUTURE_DIR_SUFFIX, HoleKind, Holes, LogError, LogStore, Proof, RenameReason, last_batch_in,
+    rename_dirs,
 };
 use metadata::PartitionId;
-use replica::{Checkpointer, Maintenance, Membership, Partition, Partitions, ReplicaShard};
+use replica::{
+    Checkpointer, Maintenance, Membership, Partition, Partitions, ReplicaShard, Unassigned,
+};
 use runtime::fs::{self, File, OpenOptions};
 use runtime::task::yield_if_slice_used;
 use upkeep::partition_of;
@@ -22,6 +25,16 @@ use upkeep::partition_of;
 use crate::offline::UnusedSpills;
 
 const BATCH_HEADER_BYTES: usize = 61;
+
+/// The source of an unfinished relocation is online, or has other replicas.
+struct UnfinishedCopy;
+
+impl Proof for UnfinishedCopy {}
+
+/// The replica is online on another drive, and has every record of its old directory.
+struct Duplicate;
+
+impl Proof for Duplicate {}
 
 /// Deletes what replicas have left behind on drives.
 pub struct Leftovers {
@@ -94,9 +107,7 @@ impl Leftovers {
                 let dir = [drive.join(&future.name)];
                 match self.is_source_lost(&future.name).await {
                     true => self.log_store.dispose_of(&dir, RenameReason::Stray).await?,
-                    false => {
-                        drop(rename_dirs(&dir, RenameReason::Deletion(Proof::Redundant)).await?)
-                    }
+                    false => drop(rename_dirs(&dir, RenameReason::deletion(UnfinishedCopy)).await?),
                 }
             }
             self.log_store.resume_deletions(drive).await
@@ -191,11 +202,8 @@ impl Leftovers {
             false => !continues(&own, &dir).await || !has_last_batch(partition, &dir).await?,
         };
         let is_last_copy = is_last_copy || has_more_than(&dir, partition).await?;
-        let reason = if is_last_copy {
-            RenameReason::Stray
-        } else {
-            RenameReason::Deletion(Proof::Redundant)
-        };
+        let reason =
+            if is_last_copy { RenameReason::Stray } else { RenameReason::deletion(Duplicate) };
         self.log_store.rename_topic_dirs(&[(dir, partition.id.topic.0)], reason).await.map(drop)
     }
 
@@ -220,34 +228,26 @@ impl Leftovers {
         let named =
             listed.filter(|it| partition_of(&it.name).is_some_and(|(_, index)| index == id.index));
         let dirs: Vec<_> = named.map(|entry| (drive.path.join(entry.name), id.topic.0)).collect();
-        if self.images.current().is_adding_replica(id, image.node) {
-            return Ok(());
-        }
-        self.log_store
-            .rename_topic_dirs(&dirs, RenameReason::Deletion(Proof::Unassigned))
-            .await
-            .map(drop)
+        let Some(proof) = Unassigned::of(&self.images.current(), id) else { return Ok(()) };
+        self.log_store.rename_topic_dirs(&dirs, RenameReason::deletion(proof)).await.map(drop)
     }
 }
 
 /// Whether the directory `old` ends after `own`, or has offsets that `own` has recorded as missing.
 async fn has_more_than(old: &Path, own: &Partition) -> Result<bool, LogError> {
-    if !own.state().lost_ranges().is_empty() {
+    if own.known_holes().of(HoleKind::Lost).next().is_some() {
         // Its end proves nothing: a corrupt batch may hide the lost ones.
         return Ok(true);
     }
     let Some(old_end) = last_batch_in(old).await?.map(|it| it.next_offset()) else {
         return Ok(false);
     };
-    let is_gap = |file: &fs::DirEntry| {
-        let base = file.name.strip_suffix(".log").and_then(|base| base.parse::<i64>().ok());
-        (1..BATCH_HEADER_BYTES as u64).contains(&file.len) && base.is_some_and(|it| it < old_end)
-    };
-    let files = fs::read_dir(&**own.dir()).await.unwrap_or_default();
+    let stored = Holes::in_dir(&own.dir()).await.unwrap_or_default();
+    let has_hole = stored.of(HoleKind::Placeholder).any(|hole| hole.start < old_end);
     // A relocation also copies the extents past the log's end.
     let ends_later = old_end > own.log_summary().end_offset
         && last_batch_in(&own.dir()).await?.is_none_or(|last| last.next_offset() < old_end);
-    Ok(ends_later || files.iter().any(is_gap))
+    Ok(ends_later || has_hole)
 }
 
 /// Whether the log in `own` has the last segment of the one in `old`, based on its first batch.

@@ -116,7 +116,7 @@ impl DriveContents {
 /// one.
 async fn may_hold_records(dir: &Path) -> bool {
     match owner_of_dir(dir).await {
-        Ok(DirOwner::Unfinished) => false,
+        Ok(DirOwner::Unfinished(_)) => false,
         Ok(DirOwner::Unknown) => !matches!(last_batch_in(dir).await, Ok(None)),
         Ok(DirOwner::Topic(_)) | Err(_) => true,
     }

@@ -2,17 +2,23 @@
 //!
 //! A replica on a failed drive waits: the drive may only be unmounted. Once the drive is retired,
 //! or a move is requested, the replica starts empty on another drive and the rebuild copies it from
-//! the other replicas.
+//! the other replicas. The only replica of a partition gives up records only with
+//! `millrace.log.dirs.discard.lost`, and only those that no stray supplies.
 
+use std::ops::Range;
 use std::rc::Rc;
 
 use context::drives::DriveLease;
 use context::{Images, ShardContext};
 use local_store::log::LogError;
-use replica::{Discard, Membership, OfflineLog, Partition, ReplicaShard};
+use replica::{
+    Membership, Obsolete, OfflineLog, Partition, ReplicaShard, SpillObsolete,
+    first_offset_in_strays,
+};
 use runtime::Mutant;
 
 use super::leftovers::Leftovers;
+use crate::copy::CopyError;
 
 /// Whether a rebuild may begin.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -29,6 +35,35 @@ pub(crate) const LOST: &str = "its records were on a drive that was replaced or 
     other replica has them; restore that drive; if it is gone for good, save the topic's \
     backup with `millrace restore --suffix` if it has one, and then set \
     millrace.log.dirs.discard.lost=true to continue without them";
+
+/// Why offsets are not given up although an operator has allowed it.
+const STRAYS_UNKNOWN: &str = "a stray or an unused spill log may have its missing records, and \
+    cannot be searched; if this persists, repair or remove that directory";
+
+/// The end of the records that `millrace.log.dirs.discard.lost` gives up.
+struct Discarded(i64);
+
+impl SpillObsolete for Discarded {
+    fn end_offset(&self) -> i64 {
+        self.0
+    }
+}
+
+/// The offset before which records are deleted, in the cold log, or given up by an operator.
+struct RefillStart(i64);
+
+impl Obsolete for RefillStart {
+    fn end_offset(&self) -> i64 {
+        self.0
+    }
+}
+
+/// What the strays have of the records that a replica would give up.
+pub(crate) struct StraySearch {
+    offsets: Range<i64>,
+    /// The base offset of the first batch that they supply.
+    first: Option<i64>,
+}
 
 /// Chooses the drive on which an offline replica is rebuilt.
 pub(crate) struct Refill {
@@ -48,9 +83,71 @@ impl Refill {
         })
     }
 
+    /// Searches the strays for the records that [`Refill::prepare_rebuild`] would give up.
+    pub(crate) async fn search_strays(&self, log: &OfflineLog) -> Result<StraySearch, CopyError> {
+        let offsets = self.offsets_at_risk(log)?;
+        let first = self.first_in_strays(log.partition(), offsets.clone()).await?;
+        Ok(StraySearch { offsets, first })
+    }
+
+    /// The base offset of the first batch within `offsets` that a stray supplies.
+    pub(crate) async fn first_in_strays(
+        &self,
+        partition: &Partition,
+        offsets: Range<i64>,
+    ) -> Result<Option<i64>, CopyError> {
+        if offsets.is_empty() {
+            return Ok(None);
+        }
+        let first = first_offset_in_strays(&self.shard.node, partition, offsets).await;
+        first.map_err(|_| CopyError::Invalid(STRAYS_UNKNOWN.to_owned()))
+    }
+
+    /// How far the only replica may skip the `gap` before its spill log, whose first batch no stray
+    /// has supplied.
+    pub(crate) async fn skippable_until(
+        &self,
+        partition: &Partition,
+        gap: Range<i64>,
+    ) -> Result<i64, CopyError> {
+        if self.needs_consent(partition) && !self.images.settings().drives.discards_lost {
+            return Err(CopyError::Invalid(LOST.to_owned()));
+        }
+        match self.first_in_strays(partition, gap.clone()).await? {
+            Some(first) if first <= gap.start => Err(CopyError::Invalid(STRAYS_UNKNOWN.to_owned())),
+            first => Ok(first.unwrap_or(gap.end)),
+        }
+    }
+
+    /// Whether the replica's missing records can only be on another drive of this node.
+    fn needs_consent(&self, partition: &Partition) -> bool {
+        self.shard.node.drives.is_several() && !self.membership.has_other_replicas(partition.id)
+    }
+
+    /// The offsets that such a replica lacks, if the next step depends on whether strays have them.
+    fn offsets_at_risk(&self, log: &OfflineLog) -> Result<Range<i64>, LogError> {
+        let (partition, spill_start) = (log.partition(), log.spill()?.summary().start_offset);
+        let (state, drive) = (partition.state(), partition.drive());
+        let discards = self.images.settings().drives.discards_lost;
+        Ok(match self.needs_consent(partition) {
+            true if drive.is_retired() && discards => {
+                let start = state.cold_end().unwrap_or(0).max(state.log_start_offset());
+                start..spill_start.max(state.lost_ranges().end_offset())
+            }
+            true if drive.is_online() && !discards => {
+                partition.log_summary().synced_end.max(state.log_start_offset())..spill_start
+            }
+            true | false => 0..0,
+        })
+    }
+
     /// Assigns the replica to another drive if that is due. The caller then writes a checkpoint
     /// before it reopens the log.
-    pub(crate) fn prepare_rebuild(&self, log: &OfflineLog) -> Result<Readiness, LogError> {
+    pub(crate) fn prepare_rebuild(
+        &self,
+        log: &OfflineLog,
+        strays: &StraySearch,
+    ) -> Result<Readiness, LogError> {
         let (drives, partition, spill) = (&self.shard.node.drives, log.partition(), log.spill()?);
         if !drives.is_several() {
             return Ok(Readiness::Ready);
@@ -61,6 +158,9 @@ impl Refill {
         }
         if !spill.drive.is_online() {
             return Ok(if spill.drive.is_retired() { Readiness::Lost } else { Readiness::Waiting });
+        }
+        if strays.offsets != self.offsets_at_risk(log)? {
+            return Ok(Readiness::Waiting);
         }
         let drive = partition.drive();
         let (log_start, spill_start) =
@@ -83,12 +183,15 @@ impl Refill {
         let lost = remote_end.unwrap_or(0).max(log_start).min(lost_end)..lost_end;
         let can_restart = has_source || lost.is_empty();
         if (drive.is_retired() && (can_restart || discards)) || (is_moving && can_restart) {
-            if !can_restart {
+            // The rebuild takes the rest from the strays, and skips only what they lack.
+            let kept_from = strays.first.unwrap_or(i64::MAX);
+            if !can_restart && kept_from > lost.start {
+                let end = lost_end.min(kept_from);
                 tracing::error!(
-                    partition = partition.name(), offsets = ?lost,
+                    partition = partition.name(), offsets = ?(lost.start..end),
                     "discarding the records that were on a lost drive"
                 );
-                log.give_up_spill(&spill, lost_end);
+                log.give_up_spill(&spill, &Discarded(end));
             }
             let spill_start = spill.summary().start_offset;
             let start = match remote_end {
@@ -100,12 +203,13 @@ impl Refill {
                 }
                 _ => spill_start,
             };
-            self.restart_elsewhere(log, start)?;
+            self.restart_elsewhere(log, &RefillStart(start.min(kept_from)))?;
             return Ok(Readiness::Ready);
         }
         // A spill log that was restarted on another drive may have left a gap.
         let has_gap = !self.membership.has_other_replicas(partition.id)
-            && synced_end.max(log_start) < spill_start;
+            && synced_end.max(log_start) < spill_start
+            && strays.first.is_none_or(|first| first > strays.offsets.start);
         if drive.is_retired() || (has_gap && drive.is_online() && !discards) {
             return Ok(if is_last { Readiness::Lost } else { Readiness::Waiting });
         }
@@ -126,9 +230,9 @@ impl Refill {
         )
     }
 
-    /// Restarts the segments at `restart_at`: on the requested drive, else on the replacement, else
+    /// Restarts the segments at `start`: on the requested drive, else on the replacement, else
     /// anywhere.
-    fn restart_elsewhere(&self, log: &OfflineLog, restart_at: i64) -> Result<(), LogError> {
+    fn restart_elsewhere(&self, log: &OfflineLog, start: &RefillStart) -> Result<(), LogError> {
         let partition = log.partition();
         let old = partition.drive();
         let drive = self.shard.node.drives.place(partition.id, Some(&old.path));
@@ -137,6 +241,6 @@ impl Refill {
         if old.is_online() {
             self.leftovers.note(partition.id, old);
         }
-        log.discard(Discard::OnAnotherDrive { restart_at, drive })
+        log.restart_on(drive, start)
     }
 }

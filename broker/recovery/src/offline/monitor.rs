@@ -29,6 +29,15 @@ const INTERVAL: Duration = Duration::from_millis(250);
 const TRANSFER_INTERVAL: Duration = Duration::from_secs(2);
 const CALL_TIMEOUT: Duration = Duration::from_secs(1);
 
+/// The offset before which enough other replicas have checkpointed their segments.
+struct StoredByPeers(i64);
+
+impl SpillObsolete for StoredByPeers {
+    fn end_offset(&self) -> i64 {
+        self.0
+    }
+}
+
 /// Looks after the offline replicas of a shard.
 pub(crate) struct OfflineMonitor {
     /// Notified when a replica goes offline or online.
@@ -143,19 +152,14 @@ impl OfflineMonitor {
                     && partition.log_summary().is_closed
                     && !self.peers.other_replicas(partition.id).is_empty()
                 {
-                    let stored = stored.get(&partition.id).copied();
-                    self.trim(
-                        &log,
-                        stored.map_or(SpillObsolete::Deleted, SpillObsolete::StoredByPeers),
-                    )
-                    .await;
+                    self.trim(&log, stored.get(&partition.id)).await;
                 }
             }
         }
     }
 
-    async fn trim(&self, log: &OfflineLog, proof: SpillObsolete) {
-        match log.trim_spill(proof).await {
+    async fn trim(&self, log: &OfflineLog, proof: Option<&StoredByPeers>) {
+        match log.trim_spill(proof.map(|it| it as _)).await {
             Ok(retained) if retained.waits_for_checkpoint => self.backlog.schedule_checkpoint(),
             Ok(_) => {}
             Err(error) => tracing::debug!(%error, "failed to trim a spill log; will retry"),
@@ -167,7 +171,7 @@ impl OfflineMonitor {
     async fn checkpointed_by_peers(
         &self,
         partitions: &[PartitionId],
-    ) -> BTreeMap<PartitionId, i64> {
+    ) -> BTreeMap<PartitionId, StoredByPeers> {
         let image = self.images.current();
         let mut requests: BTreeMap<PeerId, Vec<PartitionId>> = BTreeMap::new();
         for placement in partitions.iter().filter_map(|id| image.placement_by_id(*id)) {
@@ -187,7 +191,8 @@ impl OfflineMonitor {
             }
         }
         let stored = |(id, ends): (PartitionId, Vec<i64>)| {
-            Some((id, stored_elsewhere(&ends, image.placement_by_id(id)?.replicas.len())?))
+            let end = stored_elsewhere(&ends, image.placement_by_id(id)?.replicas.len())?;
+            Some((id, StoredByPeers(end)))
         };
         reported.into_iter().filter_map(stored).collect()
     }

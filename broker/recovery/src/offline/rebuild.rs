@@ -19,8 +19,8 @@ use context::{Images, ShardContext};
 use local_store::log::{LogError, Probe, ReadRequest};
 use partition::{Preceding, SourceOffsets};
 use replica::{
-    Backlog, Checkpointer, Discard, Flusher, Maintenance, Obsolete, OfflineLog, Partition,
-    PartitionReader, Partitions, ReplicaObserver, Spill, Spills,
+    Backlog, Checkpointer, Discard, Flusher, Maintenance, OfflineLog, Partition, PartitionReader,
+    Partitions, ReplicaObserver, Spill, SpillObsolete, Spills,
 };
 use runtime::sync::Notify;
 use runtime::task::yield_if_needed;
@@ -39,6 +39,15 @@ const BACKOFF_MAX: Duration = Duration::from_secs(2);
 /// A rebuild yields to the other offline replicas of the shard after this long.
 const SLICE_MAX: Duration = Duration::from_secs(2);
 const READ_BYTES: usize = 1 << 20;
+
+/// The end of an unreadable spill log, up to which a source has offered newer batches.
+struct StaleSpill(i64);
+
+impl SpillObsolete for StaleSpill {
+    fn end_offset(&self) -> i64 {
+        self.0
+    }
+}
 
 /// The attempts to rebuild one replica.
 struct Attempts {
@@ -146,14 +155,24 @@ impl Rebuilder {
             for log in logs {
                 let partition = log.partition();
                 let attempts = attempts.entry(partition.id).or_insert_with(Attempts::new);
-                if attempts.due > Instant::now() || !log.may_reopen() {
+                if attempts.due > Instant::now() {
+                    continue;
+                }
+                let strays = match self.refill.search_strays(&log).await {
+                    Ok(strays) => strays,
+                    Err(error) => {
+                        attempts.failed(partition, &error);
+                        continue;
+                    }
+                };
+                if !log.may_reopen() {
                     continue;
                 }
                 // A new drive or a reopening takes away what the references point to.
                 if replica::move_runs_into_wal(&self.raft, partition).await.is_err() {
                     return;
                 }
-                match self.refill.prepare_rebuild(&log) {
+                match self.refill.prepare_rebuild(&log, &strays) {
                     Ok(Readiness::Ready) => {}
                     Ok(Readiness::Waiting) | Err(_) => continue,
                     Ok(Readiness::Lost) => {
@@ -230,12 +249,17 @@ impl Rebuilder {
             let discards = end > spill_start && partition.log_summary().bytes == 0;
             return Ok(discards.then_some(Discard::Empty { restart_at: spill_start }));
         }
-        let elsewhere = log_start_of_peers(&self.peers, partition.id).await.unwrap_or(0);
-        partition.delete_records(Obsolete::DeletedByPeer(elsewhere));
+        if let Some(start) = log_start_of_peers(&self.peers, partition.id).await {
+            partition.delete_records(&start);
+        }
         let log_start = partition.state().log_start_offset();
         let restart_at = match log_start {
             _ if log_start <= end => return Ok(None),
             _ if log_start >= spill_start => spill_start,
+            _ if self.is_only_replica(partition) => {
+                let first = self.refill.first_in_strays(partition, log_start..spill_start).await?;
+                first.map_or(log_start, |first| first.min(log_start))
+            }
             _ => self.copier.batch_start_on_any(partition.id, log_start).await?,
         };
         Ok((restart_at > end).then_some(Discard::Expired { restart_at }))
@@ -266,7 +290,7 @@ impl Rebuilder {
                     Err(stale @ CopyError::Stale { .. }) => {
                         // The source has all these offsets, and the next attempt takes them from
                         // it.
-                        log.give_up_spill(&spill, spill_end);
+                        log.give_up_spill(&spill, &StaleSpill(spill_end));
                         return Err(stale);
                     }
                     Ok(Fetched::CorruptUntil(_)) | Err(_) => return Err(error),
@@ -275,11 +299,12 @@ impl Rebuilder {
         } else if !self.is_only_replica(partition) {
             corrupt_until = self.take_gap(partition, &mut copied, spill_start, ahead).await?;
         } else if !self.take_from_strays(partition, &mut copied, spill_start).await {
+            let until = self.refill.skippable_until(partition, end..spill_start).await?;
             tracing::error!(
-                dir = %partition.dir().display(), offsets = ?(end..spill_start),
-                "records are lost: the replicas that stored them were removed from the cluster"
+                dir = %partition.dir().display(), offsets = ?(end..until),
+                "records are lost: the replicas or drives that stored them were removed"
             );
-            copied.fill_gap(spill_start);
+            copied.fill_gap(until);
         }
         let (batches, aborted) = self.copier.drain(partition, &mut copied).await;
         log.append(&batches, &aborted).await?;
@@ -348,8 +373,10 @@ impl Rebuilder {
         offset_end: i64,
     ) -> bool {
         let offset = copied.end;
+        // The first batch may begin before the log start offset, where no leader epoch is known.
+        let first = offset.max(partition.state().log_start_offset());
         let request =
-            ReadRequest { offset, bytes_max: READ_BYTES, min_one_batch: true, offset_end };
+            ReadRequest { offset: first, bytes_max: READ_BYTES, min_one_batch: true, offset_end };
         if let Ok(Some(read)) = self.reader.read_strays(partition, request).await {
             copied.take(&read.bytes, offset_end).expect("the search has verified the batches");
             let uncompacted = SourceOffsets::default();

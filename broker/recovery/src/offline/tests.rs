@@ -1,5 +1,6 @@
 //! One shard whose partition 0 loses its directory at a chosen moment.
 
+use std::path::PathBuf;
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -8,13 +9,13 @@ use context::checkpoint_path;
 use futures_util::FutureExt;
 use local_store::checkpoint::Checkpoint;
 use local_store::log::ReadRequest;
-use metadata::PartitionId;
+use metadata::{FormatVersion, MetadataRecord, PartitionId, UncleanRecord};
 use record::BatchBuilder;
 use runtime::fs;
 
 use cluster::ClusterShard;
 use replica::fixture::{
-    Bench, TOPIC, change_state, evict_cache, log_of, on_a_shard, reassigned_away,
+    Before, Bench, TOPIC, change_state, evict_cache, log_of, on_a_shard, reassigned_away,
 };
 use replica::{
     AppendError, AppendPart, Discard, OfflineCheckpoint, OfflineLog, OnlineLog, Origin, Partition,
@@ -137,6 +138,81 @@ fn an_offline_replica_that_skips_unavailable_offsets_keeps_the_batches_it_had_sp
     });
 }
 
+/// Takes partition 0 offline with three records, and abandons the spill log that has the last two,
+/// as when its drive fails. Returns that log's segment.
+async fn abandon_spill_log(bench: &Bench, partition: &Rc<Partition>) -> PathBuf {
+    bench.write(0, 10).await;
+    checkpoint(bench).await;
+    bench.write(0, 11).await;
+    bench.write(0, 12).await;
+    replace_dir_by_file(partition).await;
+    checkpoint(bench).await;
+    let segment = partition.spill().unwrap().dir().join(format!("{:020}.log", 1));
+    bench.shard.spills.abandon(&bench.shard.maintenance.lock().await, partition, 3);
+    checkpoint(bench).await;
+    restore_dir(partition).await;
+    segment
+}
+
+/// Returns the drive of an abandoned spill log, and the records after the rebuild.
+async fn rebuild_with_returned_drive(bench: &Bench, recovery: &Recovery) -> Vec<i64> {
+    let (shard, partition) = (&bench.shard, bench.shard.partitions.get(ID).unwrap());
+    bench.join_a_cluster();
+    recovery.leftovers.clean_returned_drive(&shard.shard.node.config.data_dir).await;
+    bench.run_with(shard.log_store.strays_changed()).await;
+    if partition.is_offline() {
+        rebuild(bench, recovery, &partition).await;
+    }
+    timestamps(bench, &partition).await.into_iter().filter(|it| *it > 0).collect()
+}
+
+#[test]
+fn a_single_replica_takes_its_gap_from_the_spill_log_of_a_returned_drive() {
+    on_a_shard(|bench| async move {
+        let recovery = Recovery::new(&ClusterShard::new(&bench.shard));
+        let partition = bench.shard.partitions.get(ID).unwrap();
+        abandon_spill_log(&bench, &partition).await;
+        // The rebuild may run before the spill log has become a stray.
+        let log = OfflineLog::of(&partition).unwrap();
+        let _too_early = bench.run_with(recovery.part::<Rebuilder>().rebuild(&log)).await;
+        assert_eq!(rebuild_with_returned_drive(&bench, &recovery).await, [10, 11, 12]);
+    });
+}
+
+#[test]
+fn a_single_replica_skips_only_the_part_of_its_gap_that_no_stray_has() {
+    on_a_shard(|bench| async move {
+        let recovery = Recovery::new(&ClusterShard::new(&bench.shard));
+        let segment = abandon_spill_log(&bench, &bench.shard.partitions.get(ID).unwrap()).await;
+        let mut bytes = fs::read(&segment).await.unwrap().to_vec();
+        bytes[record::layout::BATCH_OVERHEAD] ^= 1;
+        fs::write_atomic(&segment, &bytes).await.unwrap();
+        assert_eq!(rebuild_with_returned_drive(&bench, &recovery).await, [10, 12]);
+    });
+}
+
+#[test]
+fn an_offline_replica_that_an_unclean_election_replaced_keeps_its_spill_log() {
+    on_a_shard(|bench| async move {
+        let _recovery = Recovery::new(&ClusterShard::new(&bench.shard));
+        bench.join_a_cluster();
+        let partition = bench.shard.partitions.get(ID).unwrap();
+        bench.write(0, 10).await;
+        bench.shard.flusher.flush().await.unwrap();
+        replace_dir_by_file(&partition).await;
+        checkpoint(&bench).await;
+        let spills = partition.spill().unwrap().dir().parent().unwrap().to_owned();
+
+        bench.change(&[MetadataRecord::FinalizeFormat { version: FormatVersion::V9 }]).await;
+        let mut records = reassigned_away();
+        records.push(MetadataRecord::Unclean(UncleanRecord::Ended { topic: TOPIC }));
+        bench.change(&records).await;
+        checkpoint(&bench).await;
+        let strays = upkeep::list_strays(&bench.shard.shard.node.config.data_dir).await.unwrap();
+        assert!(strays.iter().any(|it| it.path.starts_with(&spills)), "{strays:?}");
+    });
+}
+
 /// Rebuilds a replica whose spill log an earlier version has trimmed to an offset within a batch.
 async fn rebuild_from_within_a_batch(bench: Bench, has_restarted_segments: bool) {
     let recovery = Recovery::new(&ClusterShard::new(&bench.shard));
@@ -154,7 +230,7 @@ async fn rebuild_from_within_a_batch(bench: Bench, has_restarted_segments: bool)
     assert!(partition.is_offline());
     change_state(&partition, |state| state.advance_log_start(1));
     log_of(&partition).delete_before(1);
-    OfflineLog::of(&partition).unwrap().give_up_spill(&partition.spill().unwrap(), 1);
+    OfflineLog::of(&partition).unwrap().give_up_spill(&partition.spill().unwrap(), &Before(1));
     if has_restarted_segments {
         log_of(&partition).discard_until(1);
     }

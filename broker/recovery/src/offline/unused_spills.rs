@@ -2,24 +2,30 @@
 //! that fails while it holds one.
 //!
 //! Runs on shard 0, at startup and when a drive comes back. Such a log may hold the last copy of
-//! its records. That of a partition's only replica is kept as a stray unless the replica has them.
-//! Any other becomes an unconfirmed stray.
+//! its records. That of a partition's only replica is kept as a stray unless the replica has them,
+//! or still has to be rebuilt from them. Any other becomes an unconfirmed stray.
 
 use std::collections::BTreeSet;
+use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
 
 use context::{Images, Router, ShardContext, Sharded, private_dir};
 use futures_util::future::join_all;
-use local_store::log::{LogError, LogStore, Proof, RenameReason, last_batch_in};
+use local_store::log::{LogError, LogStore, Proof, RenameReason, first_batch_in, last_batch_in};
 use metadata::{METADATA_SHARD, PartitionId};
 use record::BatchHeader;
 use replica::{
-    Checkpointer, HandoverStages, Membership, Partitions, ReplicaObserver, ReplicaShard, Spills,
-    is_deleted, partition_of_spill,
+    Checkpointer, HandoverStages, Membership, Partitions, ReplicaObserver, ReplicaShard, Spill,
+    Spills, is_deleted, partition_of_spill,
 };
 use runtime::fs;
 use runtime::task::Class;
+
+/// An unused spill log is empty, or its partition has or has released its records.
+struct RedundantSpill;
+
+impl Proof for RedundantSpill {}
 
 /// Disposes of unused spill logs.
 pub(crate) struct UnusedSpills {
@@ -93,17 +99,17 @@ impl UnusedSpills {
         id: PartitionId,
         spill: &Path,
     ) -> Result<RenameReason, LogError> {
-        let deletion = RenameReason::Deletion(Proof::Redundant);
+        let deletion = RenameReason::deletion(RedundantSpill);
         let Some(last) = last_batch_in(spill).await? else { return Ok(deletion) };
         let image = self.images.current();
         let is_obsolete = match image.placement_by_id(id) {
             None => is_deleted(&image, id.topic),
             Some(it) if !self.membership.has_other_replicas(id) => {
-                let has_lost = move |there: Rc<Self>| async move {
-                    there.partitions.get(id).is_some_and(|it| !it.state().lost_ranges().is_empty())
-                };
-                if self.on(it.shard, has_lost).await {
-                    // The spill log may have batches that the replay found only as references.
+                let first = first_batch_in(spill).await?.unwrap_or(last);
+                let offsets = first.base_offset..last.next_offset();
+                let is_needed = move |there: Rc<Self>| async move { there.may_need(id, offsets) };
+                if self.on(it.shard, is_needed).await {
+                    // A rebuild trusts only those spill logs that are not known to differ.
                     return Ok(RenameReason::UnconfirmedStray);
                 }
                 self.on(it.shard, move |there| there.is_in_replica(id, last)).await
@@ -112,6 +118,19 @@ impl UnusedSpills {
             Some(_) => return Ok(RenameReason::UnconfirmedStray),
         };
         Ok(if is_obsolete { deletion } else { RenameReason::Stray })
+    }
+
+    /// Whether the replica may have to take records from a spill log with these offsets.
+    fn may_need(&self, id: PartitionId, offsets: Range<i64>) -> bool {
+        let Some(partition) = self.partitions.get(id) else { return false };
+        let stored_end = match partition.drive().is_online() {
+            true => partition.log_summary().synced_end,
+            false => 0,
+        };
+        let first = offsets.start.max(stored_end).max(partition.state().log_start_offset());
+        let fills_gap = |spill: Spill| first < offsets.end.min(spill.summary().start_offset);
+        // The spill log may have batches that the replay found only as references.
+        !partition.state().lost_ranges().is_empty() || partition.spill().is_some_and(fills_gap)
     }
 
     /// Whether the replica has this batch, or its log start offset has passed it.

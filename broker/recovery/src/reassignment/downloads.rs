@@ -15,7 +15,8 @@ use context::{Images, LogRateLimiter};
 use metadata::PartitionId;
 use record::BatchHeader;
 use replica::{
-    Checkpointer, DiskState, Partition, Partitions, ReassignedReplicas, ReplicaShard, Salvager,
+    Checkpointer, DiskState, Obsolete, Partition, Partitions, ReassignedReplicas, ReplicaShard,
+    Salvager,
 };
 use runtime::sync::Semaphore;
 use runtime::time::{Instant, sleep};
@@ -142,10 +143,11 @@ impl ElectedReplica {
         self.parts.salvager.append(&self.partition, batch).then_some(()).ok_or(CopyError::Paused)
     }
 
-    /// Restarts the local log at `start`. The replica must have no record that is still wanted.
-    pub async fn skip_to(&mut self, start: i64) -> Result<(), CopyError> {
+    /// Restarts the local log at `start`. `proof` must cover all records of the replica.
+    pub async fn skip_to(&mut self, start: i64, proof: &dyn Obsolete) -> Result<(), CopyError> {
         self.check_frozen()?;
-        self.partition = self.parts.reassigned.reset_partition(&self.partition, start).await?;
+        self.partition =
+            self.parts.reassigned.reset_partition(&self.partition, start, proof).await?;
         Ok(())
     }
 

@@ -166,11 +166,13 @@ impl SealResponder {
     fn awaits_repair(&self, id: PartitionId) -> bool {
         let Some(partition) = self.partitions.get(id) else { return false };
         let shrinks = is_shrinking(&self.images.current(), id);
-        if !shrinks || self.repairer.first_hole(&partition).is_none() {
+        if !shrinks {
             return false;
         }
-        if let Some(base_offset) = self.repairer.first_corrupt_segment(&partition) {
-            self.repairer.schedule_repair(id, base_offset);
+        match self.repairer.first_to_repair(&partition) {
+            Some(base_offset) => self.repairer.schedule_repair(id, base_offset),
+            None if partition.state().lost_ranges().is_empty() => return false,
+            None => {}
         }
         !self.skip_delays.may_shrink(&partition, &self.repairer)
     }
@@ -180,7 +182,7 @@ impl SealResponder {
     async fn knows_holes(&self, id: PartitionId) -> bool {
         match self.partitions.get(id).filter(|_| is_shrinking(&self.images.current(), id)) {
             Some(partition) => {
-                async { OnlineLog::of(&partition)?.list_segments().await }.await.is_ok()
+                async { OnlineLog::of(&partition)?.load_holes().await }.await.is_ok()
             }
             None => true,
         }

@@ -135,7 +135,14 @@ fn a_batch_lost_with_leadership_is_not_acknowledged_by_a_new_replica_of_its_part
         bench.lose_leadership();
         // The next leader has written other records at that offset, and deleted them.
         let partition = bench.shard.partitions.get(PartitionId { topic: TOPIC, index: 0 }).unwrap();
-        bench.run_with(bench.shard.reassigned.reset_partition(&partition, 5)).await.unwrap();
+        bench
+            .run_with(bench.shard.reassigned.reset_partition(
+                &partition,
+                5,
+                &crate::fixture::Before(5),
+            ))
+            .await
+            .unwrap();
         let response = responses.await.remove(0).1.map_err(|rejected| rejected.error);
         assert!(matches!(response, Err(AppendError::NotLeader)), "{response:?}");
     });

@@ -23,7 +23,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use context::{Images, Router, ShardContext, Sharded};
-use local_store::log::Proof;
 use metadata::{ImageDelta, PartitionId, PartitionPlacement, Topic};
 use runtime::Mutant;
 use runtime::shards::ShardId;
@@ -131,7 +130,7 @@ impl Handover {
                 }
                 None => {
                     self.partitions.remove(partition.id);
-                    self.logs.close(std::slice::from_ref(&partition));
+                    self.logs.close_dropped(std::slice::from_ref(&partition), &image);
                     self.traffic.forget(topic.id);
                     deleted.push(partition);
                 }
@@ -142,7 +141,7 @@ impl Handover {
         self.advance();
         self.applier.apply_held();
         self.reassigned.delete_removed_replicas(left);
-        self.logs.delete_logs(&deleted, Proof::TopicDeleted).await;
+        self.logs.delete_logs(&deleted, &self.images.current()).await;
         pause_in_simulation().await;
         if !Mutant::HandOverNotCheckpointed.is_on() {
             drop(self.checkpoint().await);

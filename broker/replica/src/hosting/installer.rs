@@ -13,7 +13,6 @@ use std::sync::Arc;
 
 use config::NodeConfig;
 use context::{Images, ShardContext};
-use local_store::log::Proof;
 use metadata::{Image, ImageDelta, METADATA_SHARD, PartitionId, RaftGroupId, Topic};
 use runtime::Mutant;
 
@@ -75,7 +74,7 @@ impl ImageInstaller {
         self.images.wake_waiters();
         self.reassigned.delete_removed_replicas(left);
         if !Mutant::DeletedTopicKeepsFiles.is_on() {
-            self.logs.delete_logs(&gone, Proof::TopicDeleted).await;
+            self.logs.delete_logs(&gone, &image).await;
         }
     }
 
@@ -97,7 +96,8 @@ impl ImageInstaller {
         let adopt =
             |id: PartitionId| self.adopter.adopt(image, image.topic_by_id(id.topic)?, id.index);
         let left = self.affected_partitions(delta).into_iter().filter_map(adopt).collect();
-        let deleted = delta.deleted_topics().flat_map(|topic| self.drop_topic(topic)).collect();
+        let deleted =
+            delta.deleted_topics().flat_map(|topic| self.drop_topic(image, topic)).collect();
         self.shard.metrics.partitions.set(self.partitions.count() as u64);
         (left, deleted)
     }
@@ -119,11 +119,11 @@ impl ImageInstaller {
         ids
     }
 
-    fn drop_topic(&self, topic: &Topic) -> Vec<Rc<Partition>> {
+    fn drop_topic(&self, image: &Image, topic: &Topic) -> Vec<Rc<Partition>> {
         let ids =
             (0..topic.partitions.len() as i32).map(|index| PartitionId { topic: topic.id, index });
         let removed: Vec<_> = ids.filter_map(|id| self.partitions.remove(id)).collect();
-        self.logs.close(&removed);
+        self.logs.close_dropped(&removed, image);
         self.traffic.forget(topic.id);
         removed
     }
@@ -145,7 +145,7 @@ impl ImageInstaller {
             self.group_host.host_groups(&newest, newest.groups.keys().copied());
             self.images.notify_subscribers(&delta);
             self.reassigned.delete_removed_replicas(left);
-            self.logs.delete_logs(&gone, Proof::TopicDeleted).await;
+            self.logs.delete_logs(&gone, &newest).await;
         }
         self.group_host.remove_deleted_groups().await;
         self.flush_task.clone().spawn();

@@ -13,9 +13,7 @@ use config::TopicConfig;
 use context::drives::DriveLease;
 use context::{Images, NodeContext, ShardContext};
 use local_store::checkpoint::{ChangeList, Tracked};
-use local_store::log::{
-    LeaderEpochs, Log, LogConfig, LogState, LogStore, LogStoreOptions, Proof, RenameReason,
-};
+use local_store::log::{LeaderEpochs, Log, LogConfig, LogState, LogStore, LogStoreOptions};
 use metadata::{Extensions, FormatVersion, PartitionId, PartitionPlacement, Topic};
 use partition::{ColdLog, PartitionState, Purge, StoredLog};
 use runtime::Mutant;
@@ -29,6 +27,7 @@ use crate::handles::backlog::Backlog;
 use crate::hooks::cold_logs::ColdLogs;
 use crate::hooks::hook::Hook;
 use crate::hooks::observers::Observers;
+use crate::hosting::obsolete_files::disposal_of_dropped;
 use crate::partitions::log_summary::LogSummary;
 use crate::partitions::partition::Partition;
 use crate::partitions::tail_bytes::TailBytes;
@@ -306,19 +305,28 @@ impl LogOpener {
         last.get_or_insert_with(|| Rc::new(config)).clone()
     }
 
-    /// Deletes the files of partitions that this shard no longer owns.
-    pub(crate) async fn delete_logs(&self, gone: &[Rc<Partition>], proof: Proof) {
-        let logs: Vec<_> = gone.iter().map(|partition| partition.log.clone()).collect();
-        if let Err(error) = self.log_store.remove_logs(&logs, RenameReason::Deletion(proof)).await {
-            tracing::warn!(%error, "failed to delete partition files; will retry at the next start");
+    /// Deletes the files of partitions whose topics `image` no longer has.
+    pub(crate) async fn delete_logs(&self, gone: &[Rc<Partition>], image: &metadata::Image) {
+        let reason = |partition: &Partition| disposal_of_dropped(image, partition.id);
+        for alike in gone.chunk_by(|one, next| reason(one) == reason(next)) {
+            let logs: Vec<_> = alike.iter().map(|partition| partition.log.clone()).collect();
+            if let Err(error) = self.log_store.remove_logs(&logs, reason(&alike[0])).await {
+                tracing::warn!(%error, "failed to delete partition files; will retry at the next start");
+            }
         }
     }
 
-    /// Releases the memory and the waiters of partitions that have left the shard.
+    /// Closes partitions whose topics `image` no longer has, and retires their spill logs.
+    pub(crate) fn close_dropped(&self, gone: &[Rc<Partition>], image: &metadata::Image) {
+        gone.iter().for_each(|it| self.spills.detach(it, disposal_of_dropped(image, it.id)));
+        self.close(gone);
+    }
+
+    /// Releases the memory and the waiters of partitions that have left the shard. The caller has
+    /// taken their spill logs.
     pub(crate) fn close(&self, partitions: &[Rc<Partition>]) {
         self.backlog.forget(partitions);
         for partition in partitions {
-            self.spills.detach(partition);
             self.extent_queues.forget(partition);
             let held = {
                 let mut state = partition.state.borrow_mut();

@@ -23,9 +23,7 @@ use bytes::Bytes;
 use context::drives::DriveLease;
 use context::{Images, Router, ShardContext, Sharded};
 use futures_util::future::join_all;
-use local_store::log::{
-    Corruption, Log, LogError, LogState, LogStore, Proof, RenameReason, marked_segments_in,
-};
+use local_store::log::{HoleKind, Holes, Log, LogError, LogState, LogStore, Proof, RenameReason};
 use metadata::{FormatVersion, Image, PartitionId};
 use runtime::Mutant;
 use runtime::fs::{File, OpenOptions};
@@ -38,6 +36,7 @@ use crate::handles::maintenance::Maintenance;
 use crate::handles::membership::Membership;
 use crate::hosting::log_opener::LogOpener;
 use crate::partitions::partition::Partition;
+use crate::partitions::proof::Obsolete;
 use crate::partitions::table::Partitions;
 use crate::spill::spills::Spills;
 
@@ -46,6 +45,16 @@ const POLL_INTERVAL: Duration = Duration::from_millis(50);
 const RETRY_AFTER: Duration = Duration::from_secs(1);
 /// The directories that are created concurrently, so that their syncs share journal commits.
 const DIRS_AT_ONCE: usize = 64;
+
+/// A reassignment has removed a replica that had no records which the others may lack.
+struct Reassigned;
+
+impl Proof for Reassigned {}
+
+/// Every record of a replica is obsolete.
+struct ExpiredReplica;
+
+impl Proof for ExpiredReplica {}
 
 /// A replica that has left the shard, and whose directory awaits removal.
 pub(crate) struct RemovedReplica {
@@ -170,6 +179,14 @@ impl ReassignedReplicas {
             let state = partition.state.borrow();
             unflushed.extend(state.tail().iter_unflushed().map(|batch| batch.bytes.clone()));
         }
+        let spill = if self.shard.node.is_recovering_alone.load(Ordering::Relaxed) {
+            RenameReason::Stray
+        } else if image.unclean.has_affected(id.topic) {
+            RenameReason::UnconfirmedStray
+        } else {
+            RenameReason::deletion(Reassigned)
+        };
+        self.spills.detach(&partition, spill);
         self.logs.close(std::slice::from_ref(&partition));
         if self.membership.is_member() {
             self.partitions.begin_removal(id);
@@ -278,17 +295,25 @@ impl ReassignedReplicas {
     /// The checkpoint that records the reset is made durable before the files are deleted. A crash
     /// before it leaves the partition unchanged. A crash in between leaves files unknown to the
     /// checkpoint, which are removed when the log is next used.
+    ///
+    /// # Panics
+    /// If the partition has records that `proof` does not cover.
     pub async fn reset_partition(
         &self,
         partition: &Rc<Partition>,
         start: i64,
+        proof: &dyn Obsolete,
     ) -> Result<Rc<Partition>, CheckpointFailure> {
         let lock = self.maintenance.lock().await;
         if partition.state.borrow().high_watermark() >= start {
             return Ok(partition.clone());
         }
+        let end = partition.state().high_watermark();
+        let obsolete = proof.end_offset().max(partition.state().log_start_offset());
+        assert!(end <= obsolete, "{:?}: reset at {end}, obsolete up to {obsolete}", partition.id);
+        let reason = RenameReason::deletion(ExpiredReplica);
         if partition.is_offline() {
-            self.spills.skip_expired(&lock, partition, start);
+            self.spills.skip(partition, start, reason);
             partition.state.borrow_mut().advance_log_start(start);
             partition.log.delete_before(start);
             return Ok(partition.clone());
@@ -299,7 +324,6 @@ impl ReassignedReplicas {
         self.logs.close(std::slice::from_ref(partition));
         let gone = async {
             self.checkpointer.checkpoint(&lock).await?;
-            let reason = RenameReason::Deletion(Proof::Expired);
             self.log_store.remove_logs(std::slice::from_ref(&partition.log), reason).await?;
             Ok(())
         };
@@ -328,12 +352,14 @@ impl ReassignedReplicas {
 async fn disposal_of(partition: &Partition, may_be_ahead: bool) -> RenameReason {
     let log = &partition.log;
     if partition.state.borrow().is_adding() && !may_be_ahead {
-        return RenameReason::Deletion(Proof::Unassigned);
+        return RenameReason::deletion(Reassigned);
     }
-    if let Err(error) = log.list_segments().await {
+    if let Err(error) = log.load_holes().await {
         tracing::debug!(%error, "failed to check a removed replica for missing segments");
     }
-    let marked = marked_segments_in(&log.dir()).await;
+    // The directory shows which marks are durable, even if the log is offline.
+    let stored = Holes::in_dir(&log.dir()).await;
+    let marked = stored.map(|it| Vec::from_iter(it.of(HoleKind::Unrepairable).map(|it| it.start)));
     let is_marked = |base| marked.as_ref().is_ok_and(|marked| marked.contains(&base));
     let has_no_mark = marked.as_ref().is_ok_and(Vec::is_empty);
     if !has_no_mark {
@@ -343,14 +369,14 @@ async fn disposal_of(partition: &Partition, may_be_ahead: bool) -> RenameReason 
             tracing::debug!(%error, "failed to record the end of a removed replica");
         }
     }
-    let has_hole = log.first_known_hole().is_some() || !partition.state().lost_ranges().is_empty();
-    if log.segments_with(Corruption::Everywhere).iter().any(|it| !is_marked(it.start)) {
+    let holes = partition.known_holes();
+    if holes.of(HoleKind::Unrepairable).any(|it| !is_marked(it.start)) {
         // Without the mark, the comparison would miss the batches that a corrupt header hides.
         RenameReason::Stray
-    } else if may_be_ahead || !has_no_mark || has_hole {
+    } else if may_be_ahead || !has_no_mark || !holes.is_empty() {
         RenameReason::UnconfirmedStray
     } else {
-        RenameReason::Deletion(Proof::Unassigned)
+        RenameReason::deletion(Reassigned)
     }
 }
 

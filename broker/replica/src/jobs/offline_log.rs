@@ -7,7 +7,9 @@ use std::rc::Rc;
 
 use bytes::Bytes;
 use context::drives::DriveLease;
-use local_store::log::{AbortedTransaction, LogError, Probe, Retained, append_copied};
+use local_store::log::{
+    AbortedTransaction, LogError, Probe, Proof, RenameReason, Retained, append_copied,
+};
 use runtime::Mutant;
 use runtime::time::wall_clock_ms;
 
@@ -15,8 +17,13 @@ use crate::handles::maintenance::MaintenanceLock;
 use crate::jobs::online_log::Operation;
 use crate::partitions::files::Spill;
 use crate::partitions::partition::Partition;
-use crate::partitions::proof::{Discard, SpillObsolete};
+use crate::partitions::proof::{Discard, Obsolete, SpillObsolete};
 use crate::spill::spills::Spills;
+
+/// The synced segments have every batch of the spill log.
+struct Rebuilt;
+
+impl Proof for Rebuilt {}
 
 /// The logs of an offline replica.
 pub struct OfflineLog {
@@ -131,13 +138,19 @@ impl OfflineLog {
                 log.discard_until(0);
                 log.all_may_be_surplus();
             }
-            Discard::OnAnotherDrive { restart_at, drive } => {
-                state.borrow_mut().advance_log_start(restart_at);
-                log.delete_before(restart_at);
-                log.discard_until(restart_at);
-                self.partition.assign_drive(drive);
-            }
         }
+        Ok(())
+    }
+
+    /// Restarts the segments on another drive, at the end of `proof`, and leaves their old directory
+    /// alone. A checkpoint must come before they reopen.
+    pub fn restart_on(&self, drive: DriveLease, proof: &dyn Obsolete) -> Result<(), LogError> {
+        self.spill()?;
+        let (Partition { log, state, .. }, restart_at) = (&*self.partition, proof.end_offset());
+        state.borrow_mut().advance_log_start(restart_at);
+        log.delete_before(restart_at);
+        log.discard_until(restart_at);
+        self.partition.assign_drive(drive);
         Ok(())
     }
 
@@ -179,19 +192,18 @@ impl OfflineLog {
             let (end, spill_end) = (log.end_offset(), self.spill()?.log.end_offset());
             assert!(end >= spill_end, "{id:?}: rebuilt up to {end}, but spilled up to {spill_end}");
             state.borrow_mut().merge_epochs(&epochs);
-            spills.detach(&self.partition);
+            spills.detach(&self.partition, RenameReason::deletion(Rebuilt));
             Ok(())
         })
     }
 
-    /// Deletes the front of the spill log, unless a rebuild is reading it.
-    pub fn trim_spill(&self, proof: SpillObsolete) -> Operation<'_, Retained> {
+    /// Deletes the front of the spill log, up to the log start offset or the end of `proof`, unless
+    /// a rebuild is reading it.
+    pub fn trim_spill(&self, proof: Option<&dyn SpillObsolete>) -> Operation<'_, Retained> {
+        let stored = proof.map_or(0, SpillObsolete::end_offset);
         self.run(async move {
             let (spill, deleted) = (self.spill()?, self.partition.state().log_start_offset());
-            let offset = match proof {
-                SpillObsolete::Deleted => deleted,
-                SpillObsolete::StoredByPeers(end) => deleted.max(end),
-            };
+            let offset = deleted.max(stored);
             let offset = offset.max(spill.log.log_start_offset()).min(spill.log.end_offset());
             // A rebuild may restart the segments where the spill log starts, and a log start offset
             // may lie within a batch.
@@ -204,10 +216,9 @@ impl OfflineLog {
         })
     }
 
-    /// Gives up the batches of an unreadable spill log before `end`, which another replica has or
-    /// an operator has discarded.
-    pub fn give_up_spill(&self, spill: &Spill, end: i64) {
-        let (id, spill_end) = (self.partition.id, spill.log.end_offset());
+    /// Gives up the first batches of a spill log, even of one that cannot be read.
+    pub fn give_up_spill(&self, spill: &Spill, proof: &dyn SpillObsolete) {
+        let (id, end, spill_end) = (self.partition.id, proof.end_offset(), spill.log.end_offset());
         assert!(
             end <= spill_end,
             "{id:?}: giving up {end} of a spill log that ends at {spill_end}"

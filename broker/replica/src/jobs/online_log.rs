@@ -10,8 +10,9 @@ use std::sync::Arc;
 use context::drives::Drive;
 use futures_util::future::LocalBoxFuture;
 use local_store::log::{
-    Backlog, Compacted, CompactionBounds, Corruption, Dirty, LogError, Probe, ReadBatches,
-    ReadRequest, Relocation, ResumePoint, Retained, TimestampHit, keep_segments, restore_epochs,
+    Backlog, Compacted, CompactionBounds, Corruption, Dirty, HoleKind, Holes, LogError, Probe,
+    ReadBatches, ReadRequest, Relocation, ResumePoint, Retained, TimestampHit, keep_segments,
+    restore_epochs,
 };
 use record::BatchHeader;
 use runtime::time::wall_clock_ms;
@@ -20,7 +21,7 @@ use crate::checkpoint::checkpointer::{CheckpointFailure, Checkpointer};
 use crate::handles::maintenance::MaintenanceLock;
 use crate::jobs::steps::{LogRelocation, LogRepair, LogScrub};
 use crate::partitions::partition::Partition;
-use crate::partitions::proof::Expired;
+use crate::partitions::proof::Obsolete;
 use crate::read::cold_reader::ColdReader;
 use crate::read::part::ReadError;
 use crate::read::reader::PartitionReader;
@@ -30,6 +31,17 @@ const VERIFY_BYTES: usize = 1 << 20;
 
 /// The result of an operation of a handle. It is boxed, so that callers do not compile it again.
 pub type Operation<'a, T> = LocalBoxFuture<'a, Result<T, LogError>>;
+
+/// The offset before which [`OnlineLog::expired`] has found whole segments beyond `retention.ms` or
+/// `retention.bytes`.
+#[derive(Clone, Copy, Debug)]
+pub struct Expired(i64);
+
+impl Obsolete for Expired {
+    fn end_offset(&self) -> i64 {
+        self.0
+    }
+}
 
 /// The log of an online replica.
 #[derive(Clone)]
@@ -134,9 +146,12 @@ impl OnlineLog {
         self.run(self.partition.log.backlog(offset))
     }
 
-    /// Lists the directory of an idle log, which makes its placeholders known.
-    pub fn list_segments(&self) -> Operation<'_, ()> {
-        self.run(async move { self.partition.log.list_segments().await.map(drop) })
+    /// The replica's holes. Lists the directory of an idle log.
+    pub fn load_holes(&self) -> Operation<'_, Holes> {
+        self.run(async move {
+            let holes = self.partition.log.load_holes().await?;
+            Ok(holes.with_lost(self.partition.state().lost_ranges()))
+        })
     }
 
     /// Opens one file, to find a failed drive without traffic.
@@ -185,7 +200,8 @@ impl OnlineLog {
             let released = state().earliest_offset()..state().log_start_offset();
             let mut uncopied = Vec::new();
             if !released.is_empty() {
-                for offsets in log.unrepairable_segments().await? {
+                let holes = log.load_holes().await?;
+                for offsets in holes.of(HoleKind::Unrepairable) {
                     let first = offsets.start.max(released.start);
                     let end = offsets.end.min(released.end);
                     let is_redundant = match cold.clone() {
@@ -296,16 +312,6 @@ impl OnlineLog {
             self.partition.log.note_corruption(base_offset, Corruption::Everywhere);
             self.partition.log.mark_unrepairable(base_offset).await
         })
-    }
-
-    /// The offsets of the segments that are known to be corrupt.
-    pub fn corrupt_offsets(&self) -> Vec<Range<i64>> {
-        self.partition.log.segments_with(Corruption::Found)
-    }
-
-    /// The base offset of the first segment that is known to be corrupt or missing.
-    pub fn first_known_hole(&self) -> Option<i64> {
-        self.partition.log.first_known_hole()
     }
 
     /// Closes a corrupt segment, and writes the checkpoint that must precede its replacement.

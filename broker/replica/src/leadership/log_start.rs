@@ -15,9 +15,10 @@ use runtime::time::{self, Instant};
 use crate::format::entry::{self, ItemKind};
 use crate::handles::membership::Membership;
 use crate::handles::raft::Raft;
+use crate::jobs::online_log::Expired;
 use crate::leadership::tracker::LeaderTracker;
 use crate::partitions::partition::Partition;
-use crate::partitions::proof::Expired;
+use crate::partitions::proof::Obsolete;
 use crate::partitions::waiters::{ProduceJoin, ProduceTicket};
 use crate::read::found_offset::LookupError;
 use crate::read::lookups::OffsetLookup;
@@ -120,7 +121,7 @@ impl LogStartProposer {
     /// A start offset that did not come from the Raft log is proposed too: earlier releases
     /// advanced it on each replica separately.
     pub async fn replicate_log_start(&self, partition: &Rc<Partition>, expired: Option<Expired>) {
-        let expired = expired.map_or(0, |expired| expired.0);
+        let expired = expired.map_or(0, |expired| expired.end_offset());
         let propose = async {
             while partition.is_owned.get() {
                 let (to, replicated) = {

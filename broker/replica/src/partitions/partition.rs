@@ -10,7 +10,7 @@ use std::sync::Arc;
 
 use context::drives::{Drive, DriveLease};
 use local_store::checkpoint::{ChangeMark, Tracked};
-use local_store::log::{LeaderEpochs, Log, LogError, ReadRequest};
+use local_store::log::{Holes, LeaderEpochs, Log, LogError, ReadRequest};
 use metadata::{PartitionId, TopicId};
 use partition::{ColdLog, PartitionState, ProducerStates, Purge, Wake};
 use record::BatchHeader;
@@ -109,9 +109,9 @@ impl Partition {
         self.files.spill()
     }
 
-    /// The base offset of a segment that the log has found corrupt or missing by itself.
-    pub fn corrupt_segment(&self) -> Option<i64> {
-        self.log.corrupt_segment()
+    /// The holes that are known without I/O; see [`Log::known_holes`].
+    pub fn known_holes(&self) -> Holes {
+        self.log.known_holes().with_lost(self.state().lost_ranges())
     }
 
     /// Whether compaction, retention or a repair is changing closed segments.
@@ -133,7 +133,7 @@ impl Partition {
     }
 
     /// Advances the log start offset, at most to the high watermark. Returns whether it moved.
-    pub fn delete_records(&self, proof: Obsolete) -> bool {
+    pub fn delete_records(&self, proof: &dyn Obsolete) -> bool {
         let mut state = self.state.borrow_mut();
         let has_moved = state.advance_log_start(proof.end_offset());
         self.log.delete_before(state.log_start_offset());
@@ -141,7 +141,7 @@ impl Partition {
     }
 
     /// Advances the log start offset once the next checkpoint has recorded that.
-    pub fn delete_records_at_checkpoint(&self, proof: Obsolete) {
+    pub fn delete_records_at_checkpoint(&self, proof: &dyn Obsolete) {
         self.log.request_log_start(proof.end_offset());
     }
 

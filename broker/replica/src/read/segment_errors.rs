@@ -28,9 +28,9 @@ impl SegmentErrors {
         Rc::new(SegmentErrors { shard, observers, log: LogRateLimiter::default() })
     }
 
-    /// Notifies the observers of a segment that the log already knows to be corrupt, if any.
+    /// Notifies the observers of the segments that the log already knows to need a repair.
     pub fn repair_if_corrupt(&self, partition: &Partition) {
-        if let Some(base_offset) = partition.log.corrupt_segment() {
+        for base_offset in partition.known_holes().segments_to_repair() {
             self.observers.notify(|it| it.corruption_found(partition.id, base_offset));
         }
     }

@@ -126,6 +126,62 @@ pub(super) async fn first_in_former_logs(
     find_among(node, partition.id, range, is_former_log).await
 }
 
+/// The base offset of the first batch that a read of the strays would supply within `offsets`.
+///
+/// # Errors
+/// [`ReadError::Storage`] if a stray cannot be read, or an unused spill log has yet to become one.
+pub async fn first_offset_in_strays(
+    node: &NodeContext,
+    partition: &Partition,
+    offsets: std::ops::Range<i64>,
+) -> Result<Option<i64>, ReadError> {
+    if Mutant::SkipIgnoresStray.is_on() {
+        return Ok(None);
+    }
+    if has_unused_spill(node, partition).await.unwrap_or(true) {
+        return Err(ReadError::Storage);
+    }
+    let (log_start, purged) =
+        (partition.state().log_start_offset(), partition.state().purge().offset());
+    let mut offset = offsets.start.max(log_start).max(purged);
+    while offset < offsets.end {
+        // One search covers a lost range, or other offsets of one leader epoch.
+        let (is_lost, end) = {
+            let state = partition.state();
+            let lost = state.lost_ranges().within(offset..offsets.end);
+            let epochs = state.epochs().entries().iter().map(|it| it.start_offset);
+            let bounds = lost.flat_map(|it| [it.base_offset, it.end_offset]).chain(epochs);
+            let end = bounds.filter(|it| *it > offset).fold(offsets.end, i64::min);
+            (state.lost_ranges().at(offset).is_some(), end)
+        };
+        let found = match is_lost {
+            true => first_in_strays(node, partition, offset..end).await?,
+            false => first_in_former_logs(node, partition, offset..end).await?,
+        };
+        offset = match found.first() {
+            Some((first, _)) if first.base_offset.max(log_start) < purged => first.next_offset(),
+            Some((first, _)) => return Ok(Some(first.base_offset)),
+            None => end,
+        };
+    }
+    Ok(None)
+}
+
+/// Whether an online drive has a spill log of the partition other than its current one.
+async fn has_unused_spill(node: &NodeContext, partition: &Partition) -> std::io::Result<bool> {
+    let current = partition.spill().map(|spill| spill.dir());
+    for parent in node.drives.online().iter().map(|drive| private_dir(&drive.path)) {
+        let is_unused = |entry: &fs::DirEntry| {
+            partition_of_spill(&entry.name) == Some(partition.id)
+                && current.as_deref() != Some(&parent.join(&entry.name))
+        };
+        if fs::read_dir(&parent).await?.iter().any(is_unused) {
+            return Ok(true);
+        }
+    }
+    Ok(false)
+}
+
 /// The batches that a read returns; `None` unless the first one contains its offset.
 pub(super) fn select(found: &FoundBatches, request: ReadRequest) -> Option<ReadBatches> {
     found.first().filter(|(first, _)| first.base_offset <= request.offset)?;

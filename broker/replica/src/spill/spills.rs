@@ -26,7 +26,10 @@ use crate::partitions::table::Partitions;
 use crate::partitions::tail_bytes::TailBytes;
 use crate::spill::directory::open_spill;
 
-const REDUNDANT: RenameReason = RenameReason::Deletion(Proof::Redundant);
+/// A spill log has no batch.
+struct EmptySpill;
+
+impl Proof for EmptySpill {}
 
 /// Directs the flushes of partitions to spill logs, and back to their segments.
 pub struct Spills {
@@ -167,9 +170,10 @@ impl Spills {
 
     /// Ends the spilling of a partition whose segments are complete again, or that this shard no
     /// longer owns.
-    pub(crate) fn detach(&self, partition: &Partition) {
+    pub(crate) fn detach(&self, partition: &Partition, reason: RenameReason) {
+        let reason = unless_empty(partition, reason);
         if let Some(spill) = self.take(partition) {
-            self.retire(spill, REDUNDANT);
+            self.retire(spill, reason);
         }
     }
 
@@ -184,7 +188,7 @@ impl Spills {
     /// Replaces the spill log by an empty one at `offset`. The old one becomes an unconfirmed
     /// stray.
     pub fn restart(&self, _: &MaintenanceLock, partition: &Partition, offset: i64) {
-        self.replace(partition, offset, unconfirmed_unless_empty(partition));
+        self.replace(partition, offset, unless_empty(partition, RenameReason::UnconfirmedStray));
     }
 
     fn replace(&self, partition: &Partition, offset: i64, reason: RenameReason) {
@@ -208,15 +212,11 @@ impl Spills {
     /// Replicas that cannot supply the skipped batches may lack the spilled ones too, so those
     /// become an unconfirmed stray. The caller has synced them.
     pub fn skip_to(&self, _: &MaintenanceLock, partition: &Partition, offset: i64) {
-        self.skip(partition, offset, unconfirmed_unless_empty(partition));
+        self.skip(partition, offset, unless_empty(partition, RenameReason::UnconfirmedStray));
     }
 
-    /// Like [`Spills::skip_to`], if everything before `offset` has been deleted.
-    pub(crate) fn skip_expired(&self, _: &MaintenanceLock, partition: &Partition, offset: i64) {
-        self.skip(partition, offset, RenameReason::Deletion(Proof::Expired));
-    }
-
-    fn skip(&self, partition: &Partition, offset: i64, reason: RenameReason) {
+    /// Like [`Spills::skip_to`], with the reason for which the old spill log is renamed.
+    pub(crate) fn skip(&self, partition: &Partition, offset: i64, reason: RenameReason) {
         let skipped = partition.state.borrow_mut().skip_to(offset);
         if let Some(freed) = skipped {
             self.tail.shrank(freed);
@@ -247,7 +247,7 @@ impl Spills {
     }
 }
 
-/// What becomes of a spill log whose batches no other replica is known to have.
-fn unconfirmed_unless_empty(partition: &Partition) -> RenameReason {
-    if partition.flush_log().bytes() == 0 { REDUNDANT } else { RenameReason::UnconfirmedStray }
+/// What becomes of the partition's spill log: one without batches is always deleted.
+fn unless_empty(partition: &Partition, reason: RenameReason) -> RenameReason {
+    if partition.flush_log().bytes() == 0 { RenameReason::deletion(EmptySpill) } else { reason }
 }

@@ -42,6 +42,16 @@ pub(super) fn failed(error: StoreError) -> CopyError {
     CopyError::Invalid(format!("cannot read the object store: {error}"))
 }
 
+/// The last log start offset that a leader has reported to the store's manifest.
+#[derive(Clone, Copy)]
+struct ReportedLogStart(i64);
+
+impl Obsolete for ReportedLogStart {
+    fn end_offset(&self) -> i64 {
+        self.0
+    }
+}
+
 /// Reads what lost replicas have uploaded.
 pub(crate) struct Downloader {
     store: Rc<Store>,
@@ -83,13 +93,18 @@ impl Downloader {
 
     async fn find(&self, id: PartitionId) -> Result<Option<Remains>, StoreError> {
         let Some((bucket, dir)) = self.store.locate(id) else { return Ok(None) };
-        let log_start = self.log_start(&bucket, id).await?;
+        let reported = self.log_start(&bucket, id).await?;
+        let log_start = reported.end_offset();
         let chain = Chain::find(&bucket, &dir, log_start).await?;
-        Ok(chain.map(|chain| Remains { bucket, chain, log_start }))
+        Ok(chain.map(|chain| Remains { bucket, chain, reported, log_start }))
     }
 
     /// The last log start offset that a leader of the partition has reported.
-    async fn log_start(&self, bucket: &Bucket, id: PartitionId) -> Result<i64, StoreError> {
+    async fn log_start(
+        &self,
+        bucket: &Bucket,
+        id: PartitionId,
+    ) -> Result<ReportedLogStart, StoreError> {
         let _lock = self.reading_manifest.acquire(1).await;
         if self.manifest.borrow().is_none() {
             self.manifest.replace(Some(newest_manifest(bucket).await?));
@@ -102,7 +117,7 @@ impl Downloader {
         }
         let manifest = self.manifest.borrow();
         let reported = manifest.as_ref().and_then(|it| it.partition(id.topic.0, id.index));
-        Ok(reported.map_or(0, |it| it.start_offset))
+        Ok(ReportedLogStart(reported.map_or(0, |it| it.start_offset)))
     }
 
     /// See [`recovery::RemoteLogSource::download`].
@@ -126,7 +141,7 @@ impl Downloader {
         if remains.extends(end, start == end) && !is_in_tail {
             if remains.chain.is_tiered && remains.is_void(replica.partition()) {
                 remains.list_segments(replica.partition(), remains.chain.end()).await?;
-                replica.skip_to(remains.chain.end()).await?;
+                replica.skip_to(remains.chain.end(), &remains.reported).await?;
             } else {
                 remains.append_records(replica).await?;
                 let reached = replica.partition().state().high_watermark();
@@ -145,8 +160,7 @@ impl Downloader {
         }
         end_decided_transactions(&remains.bucket, &remains.chain, replica).await?;
         if is_new && !remains.chain.is_tiered {
-            let end = replica.partition().state().high_watermark();
-            replica.partition().delete_records(Obsolete::DeletedByPeer(remains.log_start.min(end)));
+            replica.partition().delete_records(&remains.reported);
         }
         remains.keep_skipped(replica).await
     }
@@ -156,6 +170,8 @@ impl Downloader {
 struct Remains {
     bucket: Bucket,
     chain: Chain,
+    reported: ReportedLogStart,
+    /// The later of that offset and the start of a replica that has records.
     log_start: i64,
 }
 
@@ -190,7 +206,7 @@ impl Remains {
                     && is_void
                 {
                     let start = index.offsets_of(nth).start.max(from);
-                    replica.skip_to(start.min(first.base_offset)).await?;
+                    replica.skip_to(start.min(first.base_offset), &self.reported).await?;
                 }
                 match batches.filter(|it| continues(replica.partition(), it)) {
                     Some(batches) => replica.append(&batches, block.end_offset).await?,

@@ -45,6 +45,11 @@ pub async fn list_strays(drive: &Path) -> std::io::Result<Vec<Stray>> {
     Ok(strays)
 }
 
+/// An operator has named a directory, and it is a stray.
+struct Requested;
+
+impl Proof for Requested {}
+
 /// Deletes the stray with this file name from a drive. Returns whether there was one.
 ///
 /// # Errors
@@ -57,9 +62,7 @@ pub async fn delete_stray(
     let strays = list_strays(drive).await.map_err(|it| unreadable(drive, &it))?;
     let is_named = |stray: &Stray| stray.path.file_name().is_some_and(|it| it == name);
     let Some(Stray { path, bytes }) = strays.into_iter().find(is_named) else { return Ok(false) };
-    log_store
-        .dispose_of(std::slice::from_ref(&path), RenameReason::Deletion(Proof::Requested))
-        .await?;
+    log_store.dispose_of(std::slice::from_ref(&path), RenameReason::deletion(Requested)).await?;
     tracing::info!(dir = %path.display(), bytes, "deleting a stray directory on request");
     Ok(true)
 }

@@ -11,25 +11,18 @@ use std::ops::Range;
 use std::path::Path;
 
 use cluster::CHUNK_BYTES;
-use local_store::log::{ReadRequest, marked_segments_in};
+use local_store::log::{HoleKind, Holes, ReadRequest};
 use metadata::PartitionId;
 use replica::{OtherSources, ReadError};
-use runtime::fs;
 
 use super::unconfirmed::Finding;
-
-/// The end of a directory's last segment, which no file name gives.
-const UNKNOWN_END: i64 = i64::MAX;
 
 /// The offsets of a stray's marked segments that no other node has supplied yet.
 pub(super) struct MarkedOffsets(Vec<Range<i64>>);
 
 impl MarkedOffsets {
     pub async fn of(dir: &Path) -> std::io::Result<MarkedOffsets> {
-        let marked = marked_segments_in(dir).await?;
-        let segments = if marked.is_empty() { Vec::new() } else { segments_in(dir).await? };
-        let offsets = segments.into_iter().map(|(offsets, _)| offsets);
-        Ok(MarkedOffsets(offsets.filter(|it| marked.contains(&it.start)).collect()))
+        Ok(MarkedOffsets(Holes::in_dir(dir).await?.of(HoleKind::Unrepairable).rev().collect()))
     }
 
     /// The lowest of them.
@@ -46,7 +39,7 @@ impl MarkedOffsets {
     ) -> Finding {
         while let Some(offsets) = self.0.last_mut() {
             let offset = offsets.start.max(log_start);
-            if offsets.end == UNKNOWN_END {
+            if offsets.end == Holes::UNKNOWN_END {
                 return Finding::Lost;
             }
             if offset >= offsets.end {
@@ -77,16 +70,4 @@ pub(super) async fn read_chunk(
         Err(ReadError::Corrupt) => Err(Finding::Lost),
         Ok(_) | Err(_) => Err(Finding::Unknown),
     }
-}
-
-/// The offsets and the size of each segment in a directory, last first.
-pub(super) async fn segments_in(dir: &Path) -> std::io::Result<Vec<(Range<i64>, u64)>> {
-    let (mut segments, mut end) = (Vec::new(), UNKNOWN_END);
-    for file in fs::read_dir(dir).await?.iter().rev() {
-        if let Some(base) = file.name.strip_suffix(".log").and_then(|it| it.parse::<i64>().ok()) {
-            segments.push((base..end, file.len));
-            end = base;
-        }
-    }
-    Ok(segments)
 }

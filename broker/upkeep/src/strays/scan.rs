@@ -26,18 +26,16 @@
 //! the cluster recovered from a lost majority. After the latter a reassignment may be missing too.
 //! Such directories are kept under another name, for an operator (`list.rs`).
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
 use std::sync::atomic::Ordering;
 
 use context::{Images, Router, ShardContext, Sharded};
-use local_store::log::{
-    DirOwner, LogError, LogStore, Proof, RenameReason, owner_of_dir, rename_dirs,
-};
+use local_store::log::{DirOwner, LogError, LogStore, RenameReason, owner_of_dir, rename_dirs};
 use metadata::{Image, PartitionId, Topic, TopicId};
-use replica::{Checkpointer, LogOpener, Membership, Partitions, ReassignedReplicas, is_deleted};
+use replica::{Checkpointer, DeletedTopic, LogOpener, Membership, Partitions, ReassignedReplicas};
 use runtime::fs;
 use runtime::task::Class;
 
@@ -98,7 +96,8 @@ impl StrayDirs {
         // The records of a recovery in progress are not in the image yet.
         let recovers = self.shard.node.is_recovering_alone.load(Ordering::Relaxed);
         let doomed = !recovers && !image.may_have_lost_topics();
-        let (mut obsolete, mut unknown) = (Vec::new(), Vec::new());
+        let mut obsolete: BTreeMap<RenameReason, Vec<PathBuf>> = BTreeMap::new();
+        let mut unknown = Vec::new();
         let (mut dirs, mut adding) = (BTreeSet::new(), BTreeSet::new());
         for entry in listed.into_iter().filter(|entry| entry.is_dir) {
             let Some((topic, index)) = partition_of(&entry.name) else { continue };
@@ -112,13 +111,18 @@ impl StrayDirs {
                 continue;
             }
             match owner_of_dir(&path).await? {
-                DirOwner::Unfinished => obsolete.push(path),
+                DirOwner::Unfinished(proof) => {
+                    obsolete.entry(RenameReason::deletion(proof)).or_default().push(path)
+                }
                 DirOwner::Unknown => {}
                 DirOwner::Topic(id) => {
                     let id = PartitionId { topic: TopicId(id), index };
                     match image.placement_by_id(id) {
-                        None if is_deleted(image, id.topic) => obsolete.push(path),
-                        None => unknown.push(path),
+                        None => match DeletedTopic::of(image, id.topic).map(RenameReason::deletion)
+                        {
+                            Some(deletion) => obsolete.entry(deletion).or_default().push(path),
+                            None => unknown.push(path),
+                        },
                         Some(_) if self.reassigned_away(image, id) => drop(dirs.insert((id, path))),
                         Some(_) => {}
                     }
@@ -129,12 +133,10 @@ impl StrayDirs {
             dirs.iter().for_each(|(id, _)| self.partitions.begin_removal(*id));
         }
         // `LogStore::resume_deletions` removes them.
-        for dir in rename_dirs(&obsolete, RenameReason::Deletion(Proof::TopicDeleted))
-            .await?
-            .into_iter()
-            .flatten()
-        {
-            tracing::info!(dir = %dir.display(), "removing the directory of a deleted topic");
+        for (deletion, dirs) in obsolete {
+            for dir in rename_dirs(&dirs, deletion).await?.into_iter().flatten() {
+                tracing::info!(dir = %dir.display(), "removing the directory of a deleted topic");
+            }
         }
         self.log_store.dispose_of(&unknown, RenameReason::Stray).await?;
         Ok(ReassignedDirs { dirs, adding, doomed })
@@ -159,7 +161,7 @@ impl StrayDirs {
             return false;
         }
         match owner_of_dir(dir).await {
-            Ok(DirOwner::Unfinished) => true,
+            Ok(DirOwner::Unfinished(_)) => true,
             Ok(DirOwner::Topic(owner)) => owner != id.topic.0,
             Ok(DirOwner::Unknown) | Err(_) => false,
         }

@@ -26,22 +26,21 @@ use std::time::Duration;
 use cluster::{CheckpointedEnds, Peers};
 use context::{Images, Router, ShardContext, Sharded};
 use local_store::log::{
-    DirOwner, LogError, LogStore, PARTITION_METADATA, Proof, ReadRequest, RenameReason,
-    UNCOMMITTED_PREFIX, first_batch_in, last_batch_in, owner_of_dir,
+    DirOwner, HoleKind, Holes, LogError, LogStore, PARTITION_METADATA, Proof, ReadRequest,
+    RenameReason, UNCOMMITTED_PREFIX, first_batch_in, last_batch_in, owner_of_dir,
 };
 use metadata::{PartitionId, TopicId};
 use record::BatchHeader;
-use record::layout::BATCH_OVERHEAD;
 use replica::{
-    Membership, OnlineLog, OtherSources, PartitionReader, Partitions, ReadError, index_of_stray,
-    is_deleted,
+    Membership, Obsolete, OnlineLog, OtherSources, PartitionReader, Partitions, ReadError,
+    index_of_stray, is_deleted,
 };
 use runtime::fs;
 use runtime::sync::Notify;
 use runtime::task::yield_if_slice_used;
 use runtime::time::sleep;
 
-use super::marked::{MarkedOffsets, read_chunk, segments_in};
+use super::marked::{MarkedOffsets, read_chunk};
 use crate::log_start_peers::{REPLICA_WAIT_MAX, log_start_of_peers};
 
 /// Short, so that new records at a stray's offsets are seen before they are compacted or deleted.
@@ -56,6 +55,11 @@ pub(super) enum Finding {
     /// The partition has continued without them.
     Lost,
 }
+
+/// The comparison has found that the partition has, or has released, all records of a stray.
+struct RedundantStray;
+
+impl Proof for RedundantStray {}
 
 /// The part of a stray that is compared.
 #[derive(Clone, Copy)]
@@ -178,7 +182,7 @@ impl UnconfirmedStrays {
             Finding::Lost => self.log_store.confirm_stray(dir).await?,
             Finding::Redundant => {
                 self.log_store
-                    .dispose_of(&[dir.to_owned()], RenameReason::Deletion(Proof::Redundant))
+                    .dispose_of(&[dir.to_owned()], RenameReason::deletion(RedundantStray))
                     .await?;
                 tracing::info!(dir = %dir.display(), "deleting a stray directory that is redundant");
             }
@@ -188,7 +192,7 @@ impl UnconfirmedStrays {
 
     async fn examine_marked(&self, id: PartitionId, marked: &mut MarkedOffsets) -> Finding {
         let Some(first) = marked.first() else { return Finding::Redundant };
-        let log_start = log_start_of_peers(&self.peers, id).await;
+        let log_start = log_start_of_peers(&self.peers, id).await.map(|it| it.end_offset());
         let image = self.images.current();
         let Some(topic) = image.topic_by_id(id.topic) else {
             let is_deleted = is_deleted(&image, id.topic);
@@ -226,7 +230,7 @@ impl UnconfirmedStrays {
             let ask = move |there: Rc<Self>| there.examine_here(sample, may_compact);
             return self.on(placement.shard, ask).await;
         }
-        let log_start = log_start_of_peers(&self.peers, id).await.unwrap_or(0);
+        let log_start = log_start_of_peers(&self.peers, id).await.map_or(0, |it| it.end_offset());
         let mut finding = Finding::Redundant;
         for kept in [sample.first, sample.last].iter().filter(|it| it.next_offset() > log_start) {
             let offset = kept.last_offset();
@@ -253,9 +257,11 @@ impl UnconfirmedStrays {
             let ends = self.peers.call_remote(peer, CheckpointedEnds(vec![id]), REPLICA_WAIT_MAX);
             offset = ends.await.unwrap_or_default().into_iter().flatten().fold(offset, i64::max);
         }
-        let Ok(own_holes) = placeholders_in(dir).await else { return Finding::Unknown };
+        let Ok(own_holes) = Holes::in_dir(dir).await else { return Finding::Unknown };
         while offset < offsets.end {
-            if let Some(hole) = own_holes.iter().find(|hole| hole.contains(&offset)) {
+            if let Some(hole) =
+                own_holes.of(HoleKind::Placeholder).find(|hole| hole.contains(&offset))
+            {
                 offset = hole.end;
                 continue;
             }
@@ -277,9 +283,9 @@ impl UnconfirmedStrays {
         };
         let partition = log.partition();
         // Reads of a lost range may come from this very stray, even from beyond a corrupt batch.
-        let from_first = sample.first.base_offset..i64::MAX;
-        let may_be_needed =
-            || partition.state().lost_ranges().within(from_first.clone()).next().is_some();
+        let may_be_needed = || {
+            partition.known_holes().of(HoleKind::Lost).any(|it| it.end > sample.first.base_offset)
+        };
         if may_be_needed() {
             return Finding::Unknown;
         }
@@ -311,7 +317,7 @@ impl Sharded for UnconfirmedStrays {
 async fn read_sample(dir: &Path) -> Result<Option<Sample>, LogError> {
     let topic = match owner_of_dir(dir).await? {
         DirOwner::Topic(topic) => TopicId(topic),
-        DirOwner::Unfinished => return Ok(None),
+        DirOwner::Unfinished(_) => return Ok(None),
         DirOwner::Unknown => match fs::exists(dir.join(PARTITION_METADATA)).await {
             Ok(false) => return Ok(None),
             // No topic has this id, so a stray with a corrupt file stays.
@@ -354,17 +360,9 @@ async fn may_lack(log: &OnlineLog, offsets: Range<i64>) -> bool {
     if offsets.is_empty() {
         return false;
     }
-    let Ok(mut holes) = placeholders_in(&log.partition().dir()).await else { return true };
-    holes.extend(log.corrupt_offsets());
-    log.check().is_err()
-        || holes.iter().any(|hole| hole.start < offsets.end && offsets.start < hole.end)
-}
-
-/// The offsets for which a directory has placeholders.
-async fn placeholders_in(dir: &Path) -> std::io::Result<Vec<Range<i64>>> {
-    let segments = segments_in(dir).await?.into_iter();
-    let placeholders = segments.filter(|(_, bytes)| (1..BATCH_OVERHEAD as u64).contains(bytes));
-    Ok(placeholders.map(|(offsets, _)| offsets).collect())
+    // The directory may have a placeholder that the log has not listed.
+    let Ok(stored) = Holes::in_dir(&log.partition().dir()).await else { return true };
+    stored.overlap(&offsets) || log.load_holes().await.map_or(true, |it| it.overlap(&offsets))
 }
 
 #[cfg(test)]

@@ -6,6 +6,7 @@
 use std::collections::BTreeSet;
 
 use futures_util::future::LocalBoxFuture;
+use record::BatchView;
 use runtime::fs;
 
 use super::active_segment::PendingIndexes;
@@ -13,9 +14,11 @@ use super::error::LogError;
 use super::file_names::FileKind;
 use super::index_search::index_position;
 use super::partition_log::{Inner, Log};
+use super::prepare::REBUILD_READ_BYTES;
 use super::read::SEARCH_BYTES;
 use super::segment_check::OffsetCheck;
 use super::segments::ClosedSegment;
+use super::segments::LargestTimestamp::{self, AtLeast, Exact};
 use super::state::ActiveState;
 use super::time_index::TimestampOffset;
 use super::txn_index_check::TxnIndexCheck;
@@ -82,27 +85,68 @@ pub(super) async fn verified_largest_timestamp(
     log: &Log,
     base: i64,
     indexed: TimestampOffset,
-) -> Result<TimestampOffset, LogError> {
-    match ends_later_than(log, base, indexed.timestamp).await {
-        Ok(true) => Ok(rebuild(log, base).await?.unwrap_or(indexed)),
-        Err(error) if !error.is_corruption() => Err(error),
-        Ok(false) | Err(_) => Ok(indexed),
+) -> Result<LargestTimestamp, LogError> {
+    let Some((segment, end)) = closed_segment(log, base) else { return Ok(Exact(indexed)) };
+    let tail = index_position(&log.dir, base, None, end - 1).await;
+    let rebuilt = match async { scan_tail(log, &segment, tail?).await }.await {
+        Ok((end_offset, _)) if end_offset != end => None,
+        Ok((_, timestamp)) if timestamp <= indexed.timestamp => Some(indexed),
+        Ok(_) => rebuild(log, base).await?,
+        Err(error) if error.is_corruption() => None,
+        Err(error) => return Err(error),
+    };
+    if let Some(largest) = rebuilt {
+        return Ok(Exact(largest));
     }
+    let mut largest = indexed;
+    // The second scan starts after a corrupt header that ends the first.
+    for offset in [indexed.offset, end - 1] {
+        match raise_to_valid_batches(log, &segment, offset, &mut largest).await {
+            Err(error) if !error.is_corruption() => return Err(error),
+            Ok(()) | Err(_) => {}
+        }
+    }
+    // An entry for the last batch is the last entry that the index ever had.
+    let is_complete = indexed.timestamp >= 0 && indexed.offset == end - 1;
+    Ok(if is_complete { Exact(largest) } else { AtLeast(largest) })
 }
 
-/// Whether a batch after the last entry of the offset index has a later timestamp.
-async fn ends_later_than(log: &Log, base: i64, timestamp: i64) -> Result<bool, LogError> {
-    let Some((segment, end)) = closed_segment(log, base) else { return Ok(false) };
-    let position = index_position(&log.dir, base, None, end - 1).await?;
-    let mut scan = log.dir.scan(base, position..segment.bytes, SEARCH_BYTES).await?;
+/// The end offset and the largest timestamp of the batches from `position` on.
+async fn scan_tail(
+    log: &Log,
+    segment: &ClosedSegment,
+    position: u64,
+) -> Result<(i64, i64), LogError> {
+    let mut scan = log.dir.scan(segment.base_offset, position..segment.bytes, SEARCH_BYTES).await?;
+    let (mut end_offset, mut timestamp) = (segment.base_offset, -1);
     while let Some(header) = scan.header().await? {
-        if header.max_timestamp > timestamp {
-            return Ok(true);
-        }
+        (end_offset, timestamp) = (header.next_offset(), timestamp.max(header.max_timestamp));
         scan.skip(&header);
         runtime::task::yield_if_needed().await;
     }
-    Ok(false)
+    Ok((end_offset, timestamp))
+}
+
+/// Raises `largest` to the batches from about `offset` on, up to a corrupt header. Only valid
+/// batches count: a corrupt timestamp could keep the segment forever.
+async fn raise_to_valid_batches(
+    log: &Log,
+    segment: &ClosedSegment,
+    offset: i64,
+    largest: &mut TimestampOffset,
+) -> Result<(), LogError> {
+    let base = segment.base_offset;
+    let position = index_position(&log.dir, base, None, offset).await?;
+    let mut scan = log.dir.scan(base, position..segment.bytes, REBUILD_READ_BYTES).await?;
+    while let Some((header, bytes)) = scan.next().await? {
+        if header.max_timestamp > largest.timestamp
+            && BatchView::parse(&bytes).and_then(|batch| batch.verify_crc()).is_ok()
+        {
+            (largest.timestamp, largest.offset) = (header.max_timestamp, header.last_offset());
+        }
+        runtime::task::yield_if_needed().await;
+    }
+    Ok(())
 }
 
 fn closed_segment(log: &Log, base: i64) -> Option<(ClosedSegment, i64)> {

@@ -20,7 +20,7 @@ const COPY_BYTES: usize = 64 << 10;
 /// Durably copies each closed segment that has some of these offsets to a stray of its own. A
 /// repeated call copies nothing again.
 pub async fn keep_segments(log: &Log, offsets: Range<i64>) -> Result<(), LogError> {
-    log.list_segments().await?;
+    log.load_holes().await?;
     let bases: Vec<i64> = {
         let inner = log.inner.borrow();
         let stored = inner.segments.closed_and_ends().filter(|(it, _)| !it.is_placeholder());

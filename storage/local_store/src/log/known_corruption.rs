@@ -1,11 +1,9 @@
 //! Remembers the segments that reads have found corrupt, until they are replaced or deleted.
 //!
-//! Code that deletes a replica's files for another reason than expiry consults this: other replicas
-//! may lack the same records. It is in memory only; after a restart, a reader or the scrubber finds
-//! the corruption again. What must outlast a restart is in `unrepairable.rs`.
+//! It is one source of `holes.rs`, and in memory only: after a restart, a reader or the scrubber
+//! finds the corruption again, unless the listing has loaded its mark (`unrepairable.rs`).
 
 use std::collections::BTreeMap;
-use std::ops::Range;
 use std::rc::{Rc, Weak};
 
 use super::partition_log::Log;
@@ -34,6 +32,16 @@ pub(super) struct KnownCorruption {
 impl KnownCorruption {
     pub fn of(&self, base: i64) -> Option<Corruption> {
         self.found.get(&base).copied()
+    }
+
+    /// The base offsets of the corrupt segments, in order.
+    pub fn segments(&self) -> impl Iterator<Item = (i64, Corruption)> {
+        self.found.iter().map(|(base, corruption)| (*base, *corruption))
+    }
+
+    /// Records that the directory has a mark for segment `base`.
+    pub fn adopt_mark(&mut self, base: i64) {
+        self.found.insert(base, Corruption::Everywhere);
     }
 
     /// The closed segment up to which compaction skips the log.
@@ -80,20 +88,5 @@ impl Log {
             let known = inner.corruption.found.entry(base_offset).or_insert(corruption);
             *known = corruption.max(*known);
         }
-    }
-
-    /// The offsets of the segments with at least this corruption, in order. An idle log may report
-    /// a later end.
-    pub fn segments_with(&self, least: Corruption) -> Vec<Range<i64>> {
-        let inner = self.inner.borrow();
-        let offsets = |base| base..inner.segments.end_of(base);
-        let known = inner.corruption.found.iter().filter(|(_, it)| **it >= least);
-        known.map(|(base, _)| offsets(*base)).collect()
-    }
-
-    /// The base offset of the first segment that is known to be corrupt or missing.
-    pub fn first_known_hole(&self) -> Option<i64> {
-        let found = self.inner.borrow().corruption.found.keys().next().copied();
-        found.into_iter().chain(self.corrupt_segment()).min()
     }
 }

@@ -19,7 +19,7 @@ use super::dirty_files::DirtyFiles;
 use super::error::LogError;
 use super::file_names::{DELETED_SUFFIX, FileKind, PARTITION_METADATA, segment_path, with_suffix};
 use super::partition_metadata::{self, DirOwner, TopicId, owner_of_dir};
-use super::removal::{Proof, RenameReason, rename_if, sync_parents};
+use super::removal::{RenameReason, rename_if, sync_parents};
 use super::segment_check::missing_file;
 use super::segment_scan::SegmentScan;
 use super::state::ActiveState;
@@ -299,7 +299,7 @@ impl LogDir {
             DirOwner::Unknown if !exists(&self.owner_file().0).await? => {
                 self.write_owner_file().await
             }
-            DirOwner::Topic(_) | DirOwner::Unfinished | DirOwner::Unknown => Ok(()),
+            DirOwner::Topic(_) | DirOwner::Unfinished(_) | DirOwner::Unknown => Ok(()),
         }
     }
 
@@ -308,21 +308,17 @@ impl LogDir {
     async fn set_foreign_dir_aside(&self) -> Result<bool, LogError> {
         let (dir, store) = (self.path(), &self.store);
         loop {
-            let (found, is_obsolete) = match owner_of_dir(&dir).await {
+            let (found, deletion) = match owner_of_dir(&dir).await {
                 Ok(DirOwner::Topic(id)) if id == self.topic_id => return Ok(true),
-                Ok(DirOwner::Topic(id)) => (
-                    Some(id),
-                    store.is_deleted_topic.get().is_some_and(|is_deleted| is_deleted(id)),
-                ),
-                Ok(owner) => (None, owner == DirOwner::Unfinished),
+                Ok(DirOwner::Topic(id)) => {
+                    (Some(id), store.deletion_of_topic.get().and_then(|deletion| deletion(id)))
+                }
+                Ok(DirOwner::Unfinished(proof)) => (None, Some(RenameReason::deletion(proof))),
+                Ok(DirOwner::Unknown) => (None, None),
                 Err(error) if error.is_not_found() => return Ok(false),
                 Err(error) => return Err(error),
             };
-            let reason = if is_obsolete {
-                RenameReason::Deletion(Proof::TopicDeleted)
-            } else {
-                RenameReason::Stray
-            };
+            let reason = deletion.unwrap_or(RenameReason::Stray);
             // The shard that hosted the other topic may rename it meanwhile.
             if let Some(renamed) = rename_if(&dir, reason, move |owner| owner == found).await? {
                 sync_parents(std::iter::once(&*renamed)).await?;

@@ -28,6 +28,7 @@ mod extents;
 mod file_check;
 mod file_names;
 mod hints;
+mod holes;
 mod index_check;
 mod index_rebuild;
 mod index_search;
@@ -88,6 +89,7 @@ pub use error::LogError;
 pub use extents::{SegmentPosition, UncommittedExtents, read_extent};
 pub use file_check::Probe;
 pub use file_names::{PARTITION_METADATA, STRAY_DIR_SUFFIX, UNCONFIRMED_DIR_SUFFIX};
+pub use holes::{HoleKind, Holes};
 pub use kept_segments::keep_segments;
 pub use known_corruption::Corruption;
 pub use leader_epochs::{EpochStart, LeaderEpochs};
@@ -97,13 +99,13 @@ pub use missing::BATCH_OFFSETS_MAX;
 pub use open_transactions::OpenTransactions;
 pub use partition_log::Log;
 pub use partition_metadata::{
-    DirOwner, TopicId, owner_of_dir, topic_id_from_file, topic_id_from_text,
+    DirOwner, TopicId, UnfinishedDir, owner_of_dir, topic_id_from_file, topic_id_from_text,
 };
 pub use producer_snapshot::{PRODUCERS_MAX, ProducerEntries, ProducerEntry};
 pub use read::{READ_BYTES_MAX, ReadBatches, ReadRequest};
 pub use read_cache::ReadCache;
 pub use relocation::{FUTURE_DIR_SUFFIX, Relocation};
-pub use removal::{Proof, RenameReason, rename_dirs};
+pub use removal::{Proof, Proven, RenameReason, rename_dirs};
 pub use repair::{Repair, RepairChunk};
 pub use resume::ResumePoint;
 pub use retention::Retained;
@@ -117,4 +119,3 @@ pub use time_index::TimestampOffset;
 pub use timestamps::{TimestampHit, first_record};
 pub use txn_index::AbortedTransaction;
 pub use txn_index_check::TxnIndexCheck;
-pub use unrepairable::marked_segments_in;

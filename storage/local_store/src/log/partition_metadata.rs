@@ -7,6 +7,7 @@ use runtime::fs;
 use super::corruption::read_small;
 use super::error::LogError;
 use super::file_names::PARTITION_METADATA;
+use super::removal::Proof;
 
 /// A topic's id, as its 16 bytes.
 pub type TopicId = [u8; 16];
@@ -21,10 +22,16 @@ pub enum DirOwner {
     /// The topic in its `partition.metadata`.
     Topic(TopicId),
     /// The directory has neither that file nor records: a crash interrupted its creation.
-    Unfinished,
+    Unfinished(UnfinishedDir),
     /// The owner cannot be determined.
     Unknown,
 }
+
+/// [`owner_of_dir`] has found no file in a directory.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct UnfinishedDir(());
+
+impl Proof for UnfinishedDir {}
 
 /// Determines the owner of the partition directory `dir`.
 pub async fn owner_of_dir(dir: &Path) -> Result<DirOwner, LogError> {
@@ -37,7 +44,7 @@ pub async fn owner_of_dir(dir: &Path) -> Result<DirOwner, LogError> {
     let unfinished = format!("{PARTITION_METADATA}.tmp");
     let entries = fs::read_dir(dir).await.map_err(LogError::io("list", dir))?;
     match entries.iter().all(|entry| entry.name == unfinished) {
-        true => Ok(DirOwner::Unfinished),
+        true => Ok(DirOwner::Unfinished(UnfinishedDir(()))),
         false => Ok(DirOwner::Unknown),
     }
 }

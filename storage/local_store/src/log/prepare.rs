@@ -73,6 +73,13 @@ impl Log {
             inner.forget_indexes();
             let bases = closed.iter().map(|segment| segment.base_offset);
             inner.indexes.note_unindexed(bases.filter(|base| !listing.has_indexes(*base)));
+            for (marked, _) in listing.of_kind(FileKind::Unrepairable) {
+                if listing.bytes(marked, FileKind::Log) >= record::layout::BATCH_OVERHEAD as u64
+                    && (marked < base || state.active.log_bytes > 0)
+                {
+                    inner.corruption.adopt_mark(marked);
+                }
+            }
             inner.segments.adopt(closed);
             Ok(())
         })

@@ -27,32 +27,33 @@ use super::sync_together::CONCURRENT_LOGS_MAX;
 /// The file name limit of Linux file systems.
 const FILE_NAME_BYTES_MAX: usize = 255;
 
-/// Why the records in a directory may be destroyed. Every deletion names its proof, and
-/// `docs/internals/deletions.md` lists them.
+/// Evidence that the records in a directory may be destroyed.
+///
+/// Each proof is a type beside the function that checks the evidence, and cannot be constructed
+/// outside that file. `docs/internals/deletions.md` lists them, and `cargo xtask tidy` checks both.
+pub trait Proof {}
+
+/// The name of a [`Proof`] that was presented to [`RenameReason::deletion`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Proof {
-    /// The deletion of the topic is committed, or the directory was never completed.
-    TopicDeleted,
-    /// The committed metadata no longer places the partition on this node.
-    Unassigned,
-    /// The replica ends before the leader's log start offset.
-    Expired,
-    /// Another complete copy is confirmed, or committed state has released the records.
-    Redundant,
-    /// An operator has named the directory.
-    Requested,
-}
+pub struct Proven(&'static str);
 
 /// The purpose for which a directory is renamed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum RenameReason {
     /// The directory is deleted, now or after a restart ([`LogStore::resume_deletions`]).
-    Deletion(Proof),
+    Deletion(Proven),
     /// Nothing proves the directory's records obsolete, so it is left for an operator to handle.
     /// Kafka renames stray partitions the same way.
     Stray,
     /// Like [`RenameReason::Stray`], until the partition's replicas are shown to have the records.
     UnconfirmedStray,
+}
+
+impl RenameReason {
+    /// The only way to delete a directory.
+    pub fn deletion<P: Proof>(_: P) -> RenameReason {
+        RenameReason::Deletion(Proven(std::any::type_name::<P>()))
+    }
 }
 
 impl LogStore {
@@ -68,8 +69,9 @@ impl LogStore {
 
     /// Supplies the proof that a topic was deleted. Without it, a directory of another topic that is
     /// in a new log's way is kept as a stray.
-    pub fn know_deleted_topics(&self, is_deleted: impl Fn(TopicId) -> bool + 'static) {
-        let _ = self.is_deleted_topic.set(Box::new(is_deleted));
+    pub fn know_deleted_topics<P: Proof>(&self, prove: impl Fn(TopicId) -> Option<P> + 'static) {
+        let deletion = move |topic| prove(topic).map(RenameReason::deletion);
+        let _ = self.deletion_of_topic.set(Box::new(deletion));
     }
 
     /// Waits until this store has kept or deleted a stray directory.
@@ -132,8 +134,8 @@ impl LogStore {
 
     pub(super) fn follow_rename(&self, renamed: PathBuf, reason: RenameReason, delay: Duration) {
         match reason {
-            RenameReason::Deletion(proof) => {
-                tracing::debug!(dir = %renamed.display(), ?proof, "deleting a directory");
+            RenameReason::Deletion(Proven(proof)) => {
+                tracing::debug!(dir = %renamed.display(), proof, "deleting a directory");
                 self.reaper.add_dir(renamed, delay);
             }
             RenameReason::Stray => self.report_stray(&renamed),

@@ -22,7 +22,7 @@ use super::error::LogError;
 use super::file_names::{CLEANED_SUFFIX, DELETED_SUFFIX, FileKind, SWAP_SUFFIX, with_suffix};
 use super::log_dir::LogDir;
 use super::partition_log::Log;
-use super::segments::ClosedSegment;
+use super::segments::{ClosedSegment, LargestTimestamp};
 use super::state::ActiveState;
 
 /// A segment is written in pieces of about this size.
@@ -254,7 +254,7 @@ impl Cleaned {
         Ok(ClosedSegment {
             base_offset: base,
             bytes: self.written,
-            max_timestamp: Some(self.active.last_time_entry),
+            max_timestamp: Some(LargestTimestamp::Exact(self.active.last_time_entry)),
             written_ms,
             txn_index_bytes,
         })

@@ -9,6 +9,7 @@ use record::BatchHeader;
 use super::corruption::read_small;
 use super::error::LogError;
 use super::file_names::FileKind;
+use super::holes::HoleKind;
 use super::known_corruption::Corruption;
 use super::offset_index;
 use super::partition_log::Log;
@@ -45,8 +46,9 @@ impl Log {
     pub fn resume_point(&self, offset: i64) -> LocalBoxFuture<'_, Result<ResumePoint, LogError>> {
         Box::pin(async move {
             let point = self.find_resume_point(offset, Corruption::Everywhere).await?;
-            let segments = self.segments_with(Corruption::Everywhere);
-            if let Some(corrupt) = segments.iter().rfind(|it| it.contains(&offset)) {
+            let corrupt =
+                self.known_holes().of(HoleKind::Unrepairable).rfind(|it| it.contains(&offset));
+            if let Some(corrupt) = corrupt {
                 self.mark_unrepairable(corrupt.start).await?;
             }
             Ok(point)

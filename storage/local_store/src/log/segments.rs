@@ -26,14 +26,29 @@ use super::time_index::TimestampOffset;
 /// first write reads those batches again.
 const UNINDEXED_BYTES_MAX: u32 = 1 << 20;
 
+/// What is known about the largest timestamp of a closed segment.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum LargestTimestamp {
+    Exact(TimestampOffset),
+    /// Batches that cannot be read may have a later one.
+    AtLeast(TimestampOffset),
+}
+
+impl LargestTimestamp {
+    pub fn known(self) -> TimestampOffset {
+        let (LargestTimestamp::Exact(known) | LargestTimestamp::AtLeast(known)) = self;
+        known
+    }
+}
+
 /// A segment that is no longer appended to.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct ClosedSegment {
     pub base_offset: i64,
     pub bytes: u64,
-    /// Last entry of its time index; `None` until it was read.
-    pub max_timestamp: Option<TimestampOffset>,
-    /// The modification time, used in place of a timestamp if the segment has none.
+    /// `None` until its time index was read.
+    pub max_timestamp: Option<LargestTimestamp>,
+    /// The modification time, used in place of timestamps that are absent or cannot be read.
     pub written_ms: i64,
     pub txn_index_bytes: u64,
 }
@@ -42,8 +57,8 @@ impl ClosedSegment {
     /// The largest timestamp, for time-based retention and compaction lag.
     pub fn largest_ms(&self, now_ms: i64) -> i64 {
         match self.max_timestamp {
-            Some(last) if last.timestamp >= 0 => last.timestamp,
-            Some(_) => self.written_ms,
+            Some(LargestTimestamp::Exact(last)) if last.timestamp >= 0 => last.timestamp,
+            Some(largest) => largest.known().timestamp.max(self.written_ms),
             None => now_ms,
         }
     }
@@ -316,7 +331,7 @@ impl Segments {
         self.closed.as_mut().expect("the log is prepared").push(ClosedSegment {
             base_offset,
             bytes: active.log_bytes.into(),
-            max_timestamp: Some(active.last_time_entry),
+            max_timestamp: Some(LargestTimestamp::Exact(active.last_time_entry)),
             written_ms: now_ms,
             txn_index_bytes: active.txn_index_bytes.into(),
         });
@@ -394,7 +409,7 @@ impl Segments {
         self.closed.take_if(|_| !is_complete);
     }
 
-    pub fn set_max_timestamp(&mut self, base: i64, timestamp: Option<TimestampOffset>) {
+    pub fn set_max_timestamp(&mut self, base: i64, timestamp: Option<LargestTimestamp>) {
         self.get_mut(base).into_iter().for_each(|segment| segment.max_timestamp = timestamp);
     }
 

@@ -10,10 +10,11 @@ use super::open_files::OpenFiles;
 use super::partition_metadata::TopicId;
 use super::read_cache::ReadCache;
 use super::reaper::Reaper;
+use super::removal::RenameReason;
 use super::sync_together::SYNCFS_LOGS_MIN;
 use super::volumes::Volume;
 
-type TopicPredicate = Box<dyn Fn(TopicId) -> bool>;
+type TopicDeletion = Box<dyn Fn(TopicId) -> Option<RenameReason>>;
 
 /// State shared by the logs of one shard.
 pub struct LogStore {
@@ -27,7 +28,7 @@ pub struct LogStore {
     pub(super) volumes: RefCell<Vec<Rc<Volume>>>,
     pub(super) has_several_drives: Cell<bool>,
     /// Whether the deletion of a topic is known to be committed.
-    pub(super) is_deleted_topic: OnceCell<TopicPredicate>,
+    pub(super) deletion_of_topic: OnceCell<TopicDeletion>,
     /// A smaller batch never begins a run of extents; `None` if none are written.
     pub(super) extent_batch_bytes_min: Cell<Option<usize>>,
     /// Whether the format version allows freeing a segment in place.
@@ -72,7 +73,7 @@ impl LogStore {
             syncfs_logs_min: options.syncfs_logs_min,
             volumes: RefCell::default(),
             has_several_drives: Cell::new(false),
-            is_deleted_topic: OnceCell::new(),
+            deletion_of_topic: OnceCell::new(),
             extent_batch_bytes_min: Cell::new(None),
             allows_holes: Cell::new(false),
             strays_changed: Notify::new(),

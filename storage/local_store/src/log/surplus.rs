@@ -383,7 +383,7 @@ pub async fn last_batch_in(dir: &Path) -> Result<Option<BatchHeader>, LogError> 
     };
     for entry in listed.iter().rev() {
         if let Some((base, FileKind::Log)) = file_names::parse(&entry.name)
-            && let Some(batch) = last_batch_of(dir, base).await?
+            && let Some(batch) = search_last_batch(dir, base, true).await?
         {
             return Ok(Some(batch));
         }
@@ -392,13 +392,25 @@ pub async fn last_batch_in(dir: &Path) -> Result<Option<BatchHeader>, LogError> 
 }
 
 async fn last_batch_of(dir: &Path, base: i64) -> Result<Option<BatchHeader>, LogError> {
+    search_last_batch(dir, base, false).await
+}
+
+/// With `skips_corrupt`, the search continues after a batch whose checksum fails: a directory must
+/// not pass for empty because of its first batch.
+async fn search_last_batch(
+    dir: &Path,
+    base: i64,
+    skips_corrupt: bool,
+) -> Result<Option<BatchHeader>, LogError> {
     let indexed = last_index_entry(dir, base).await?.map(|(_, position)| position);
     for position in indexed.into_iter().chain([0]) {
         let (mut scan, mut last) = (scan(dir, base, position).await?, None);
         loop {
+            let before = scan.position;
             match scan.next_verified().await {
                 Ok(Some((header, _))) => last = Some(header),
                 Err(error) if !error.is_corruption() => return Err(error),
+                Err(_) if skips_corrupt && scan.position > before => {}
                 Ok(None) | Err(_) => break,
             }
             runtime::task::yield_if_needed().await;

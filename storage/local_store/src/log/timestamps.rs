@@ -115,8 +115,8 @@ impl Log {
             }
             let inner = self.inner.borrow();
             let closed = inner.segments.closed().iter();
-            let closed =
-                closed.filter_map(|segment| Some((segment.base_offset, segment.max_timestamp?)));
+            let closed = closed
+                .filter_map(|segment| Some((segment.base_offset, segment.max_timestamp?.known())));
             let active = inner.segments.state().active;
             Ok(closed.chain([(active.base_offset, active.max_timestamp)]).collect())
         })

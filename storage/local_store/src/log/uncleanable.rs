@@ -22,22 +22,6 @@ use super::txn_index::AbortedTransaction;
 use super::txn_index_check::TxnIndexCheck;
 
 impl Log {
-    /// The base offset of an existing closed segment that compaction or recovery found corrupt.
-    pub fn corrupt_segment(&self) -> Option<i64> {
-        let inner = self.inner.borrow();
-        inner.segments.first_placeholder().or(inner.corruption.uncleanable(&inner.segments))
-    }
-
-    /// Lists the directory if necessary: [`Log::corrupt_segment`] knows no placeholder of a log
-    /// that hibernates or has not been used since the start.
-    pub async fn list_segments(&self) -> Result<(), LogError> {
-        if !self.inner.borrow().segments.is_listed() && self.end_offset() > self.log_start_offset()
-        {
-            self.lock_prepared().await?;
-        }
-        Ok(())
-    }
-
     /// Returns the aborted transactions of `segments`, which end at `end_offset`, and the result
     /// of [`Log::scan_producers`].
     pub(super) async fn scan_transactions(

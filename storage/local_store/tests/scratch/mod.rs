@@ -33,6 +33,11 @@ impl Scratch {
     }
 }
 
+/// Lets a test delete its own logs.
+pub struct TestData;
+
+impl local_store::log::Proof for TestData {}
+
 /// The files of one directory, by name.
 pub type Image = BTreeMap<String, Vec<u8>>;
 

@@ -15,6 +15,7 @@ mod layers;
 mod links;
 mod markdown;
 mod names;
+mod proofs;
 mod run;
 mod sizes;
 mod tree;

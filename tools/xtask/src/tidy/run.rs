@@ -3,7 +3,7 @@
 use super::tree::Tree;
 use super::{
     behaviours, built, command_lines, config_keys, dependencies, documents, files, format, layers,
-    links, names, sizes, types, unused,
+    links, names, proofs, sizes, types, unused,
 };
 use crate::tally::Tally;
 use anyhow::Result;
@@ -43,6 +43,7 @@ const CHECKS: &[Check] = &[
     ("every file is built", built::every_file_is_built),
     ("files stay short", sizes::files_stay_short),
     ("types stay together", types::types_stay_together),
+    ("proofs are private and listed", proofs::proofs_are_private_and_listed),
     ("nothing is left for later", names::nothing_is_left_for_later),
     ("unsafe stays in its place", names::unsafe_stays_in_its_place),
     ("one map to Kafka's codes", names::one_map_to_kafka_codes),
