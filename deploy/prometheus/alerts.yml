@@ -103,6 +103,20 @@ groups:
         annotations:
           summary: "{{ $value }} drive(s) of {{ $labels.instance }} have failed."
           runbook: docs/operate/runbooks.md#millracelogdiroffline
+      - alert: MillraceDiskHung
+        expr: millrace_health_problems{kind="stalled-disks"} > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "A drive of {{ $labels.instance }} completes no writes."
+          runbook: docs/operate/runbooks.md#millracediskhung
+      - alert: MillraceWalCopiesMissing
+        expr: millrace_wal_copies_missing > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "The WALs of {{ $labels.instance }} lack {{ $value }} of their copies."
+          runbook: docs/operate/runbooks.md#millracewalcopiesmissing
       - alert: MillraceReplicasOffline
         expr: millrace_replicas_offline > 0
         for: 1m
@@ -155,7 +169,7 @@ groups:
           summary: "A certificate of listener {{ $labels.listener }} on {{ $labels.instance }} expires within 14 days."
           runbook: docs/operate/runbooks.md#millracecertificateexpiring
       - alert: MillraceHealthWarning
-        expr: millrace_health_warnings{kind!="certificate-expiring"} > 0
+        expr: millrace_health_warnings{kind!~"certificate-expiring|missing-wal-copies"} > 0
         for: 5m
         labels: {severity: warning}
         annotations:

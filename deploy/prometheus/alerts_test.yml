@@ -144,6 +144,27 @@ tests:
       - expr: sum without (alertstate, severity) (ALERTS{alertstate="firing"})
         eval_time: 20m
         exp_samples: [{labels: '{alertname="MillraceLogDirOffline",instance="a",job="m"}', value: 1}]
+  - name: MillraceDiskHung
+    interval: 1m
+    input_series:
+      - {series: 'millrace_health_problems{job="m",instance="a",kind="stalled-disks"}', values: 1x60}
+      - {series: 'millrace_health_problems{job="m",instance="b",kind="fenced-nodes"}', values: 1x60}
+    promql_expr_test:
+      - {expr: 'ALERTS{alertstate="firing"}', eval_time: 0m, exp_samples: []}
+      - expr: sum without (alertstate, severity) (ALERTS{alertstate="firing"})
+        eval_time: 20m
+        exp_samples: [{labels: '{alertname="MillraceDiskHung",instance="a",job="m",kind="stalled-disks"}', value: 1}]
+  - name: MillraceWalCopiesMissing
+    interval: 1m
+    input_series:
+      - {series: 'millrace_wal_copies_missing{job="m",instance="a"}', values: 1x60}
+      - {series: 'millrace_wal_copies_missing{job="m",instance="b"}', values: 0x60}
+      - {series: 'millrace_health_warnings{job="m",instance="a",kind="missing-wal-copies"}', values: 1x60}
+    promql_expr_test:
+      - {expr: 'ALERTS{alertstate="firing"}', eval_time: 0m, exp_samples: []}
+      - expr: sum without (alertstate, severity) (ALERTS{alertstate="firing"})
+        eval_time: 20m
+        exp_samples: [{labels: '{alertname="MillraceWalCopiesMissing",instance="a",job="m"}', value: 1}]
   - name: MillraceReplicasOffline
     interval: 1m
     input_series:

@@ -11,7 +11,7 @@ use crate::output::{json, lines, list, note};
 use crate::progress;
 use anyhow::{Result, bail};
 use client::{Client, ClientError, Connection, DiskSpace, Health, Node, Partitions};
-use controller::health::{Finding, Report, Summary};
+use controller::health::{Finding, Report, STALLED_DISKS, Summary};
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
 use std::thread;
@@ -91,7 +91,7 @@ impl Check {
     fn of(client: &mut Client) -> Result<Check, ClientError> {
         Health::of(client).use_current_node()?;
         let Report { availability, problems, warnings, stale_nodes, .. } = fetch_health(client)?;
-        let probes = Probes::of(client)?;
+        let probes = Probes::of(client, availability.is_none())?;
         let mut summary = match availability {
             Some(summary) => summary,
             None => health_of_older_node::summary(client, &probes, &stale_nodes)?,
@@ -139,12 +139,16 @@ impl Check {
 }
 
 impl Probes {
-    /// Connects to all brokers in parallel, since each one that hangs costs a timeout.
-    fn of(client: &mut Client) -> Result<Probes, ClientError> {
+    /// Connects to all brokers in parallel, since each one that hangs costs a timeout. Only
+    /// older releases need `with_volumes`, which waits for their disks.
+    fn of(client: &mut Client, with_volumes: bool) -> Result<Probes, ClientError> {
         let (live, mut probes) = (client.live_nodes()?, Probes::default());
         let security = client.security();
         thread::scope(|scope| {
-            let probe = |node: &Node| Connection::open_with(&node.address, security)?.disk_space();
+            let probe = |node: &Node| {
+                let mut connection = Connection::open_with(&node.address, security)?;
+                if with_volumes { connection.disk_space() } else { Ok(Vec::new()) }
+            };
             let all: Vec<_> = live.iter().map(|node| scope.spawn(move || probe(node))).collect();
             for (node, probe) in live.iter().zip(all) {
                 match probe.join() {
@@ -176,7 +180,11 @@ impl Probes {
     /// The brokers that their peers reach, and this client does not.
     fn problem(&self, Summary { nodes_down, problems, .. }: &Summary) -> Option<Finding> {
         let nodes = self.unreachable.iter().filter(|node| !nodes_down.contains(node));
-        let nodes = nodes.map(i32::to_string).collect();
+        // A node that withdraws closes the connections of its clients.
+        let is_stalled = |node: &String| {
+            problems.iter().any(|it| it.kind == STALLED_DISKS && it.affected.contains(node))
+        };
+        let nodes = nodes.map(i32::to_string).filter(|node| !is_stalled(node)).collect();
         let finding = Finding::listing("unreachable-nodes", "nodes that do not respond", nodes)?;
         // A node that has restarted without a majority serves no client, whatever its address.
         if let Some(cause) = problems.iter().find(|it| it.kind == "no-metadata-majority") {

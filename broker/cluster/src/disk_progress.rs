@@ -7,8 +7,7 @@
 //! The metadata shard of a node with a slow disk sends its lag to all others and gets theirs in
 //! return, so a healthy cluster exchanges nothing.
 //!
-//! An idle WAL says nothing about its disk. So a shard writes a probe if other work on a drive, such
-//! as a read, does not complete, and if a peer compares its disk with this one.
+//! An idle WAL says nothing about its disk. The probes of the drives cover that.
 
 use std::collections::VecDeque;
 use std::rc::Rc;
@@ -18,7 +17,6 @@ use context::DiskLag;
 use metadata::{METADATA_SHARD, NodeId};
 use replica::ReplicaShard;
 use rpc::PeerId;
-use runtime::fs::drive_progress;
 use runtime::task::{self, Class};
 use runtime::time::sleep;
 use serde::{Deserialize, Serialize};
@@ -75,11 +73,6 @@ impl PendingWrites {
     }
 }
 
-fn is_a_drive_stuck() -> bool {
-    let mut busy = drive_progress().filter(|drive| drive.is_busy);
-    busy.any(|drive| drive.last_piece_end.is_none_or(|end| end.elapsed() > DiskLag::ROUND))
-}
-
 /// A shard's part of the watchdog.
 pub(crate) struct DiskProgress {
     replicas: Rc<ReplicaShard>,
@@ -97,7 +90,6 @@ impl DiskProgress {
         let part = Rc::new(DiskProgress { replicas, peers: peers.clone(), transfers });
         peers.register_fallible(&part, async |ReportDiskLag(lag), it: Rc<Self>, from: PeerId| {
             it.lag().record_report(NodeId(from.node), lag);
-            it.probe();
             Ok(it.lag().report())
         });
         part
@@ -107,15 +99,6 @@ impl DiskProgress {
         &self.replicas.shard.node.disk_lag
     }
 
-    fn probe(&self) {
-        let ReplicaShard { raft, wal, backlog, .. } = &*self.replicas;
-        if !wal.lacks_space() {
-            raft.probe_disk();
-            // Only a checkpoint releases the frame.
-            backlog.schedule_checkpoint();
-        }
-    }
-
     /// Runs as long as the shard.
     pub async fn run_progress_loop(self: Rc<Self>) {
         let ReplicaShard { shard, images, wal, .. } = &*self.replicas;
@@ -123,9 +106,6 @@ impl DiskProgress {
         for count in 0u64.. {
             if images.borrow().nodes.len() > 1 {
                 wal.never_block();
-            }
-            if count.is_multiple_of(ACTION_ROUNDS) && is_a_drive_stuck() {
-                self.probe();
             }
             let round = pending.complete_until(&self.replicas, self.lag().round());
             self.lag().set_complete_until(shard.id.index(), round);

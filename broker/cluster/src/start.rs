@@ -54,20 +54,18 @@ impl ClusterShard {
         Ok(())
     }
 
-    /// Starts the watchdog of a cluster node whose clients connect to `addresses`; on the metadata
+    /// Starts the watchdog of a node whose clients connect to `addresses`; on the metadata
     /// shard, with which it ends.
     ///
     /// # Errors
     /// A message if its thread cannot be started.
     pub fn start_watchdog(&self, addresses: Vec<SocketAddr>) -> Result<(), String> {
-        if self.peers.is_clustered() {
-            let watchdog = crate::watchdog::start(&self.replicas.shard.node, addresses)
-                .map_err(|error| format!("cannot start the watchdog's thread: {error}"))?;
-            spawn(Class::Background, async move {
-                let _watchdog = watchdog;
-                std::future::pending().await
-            });
-        }
+        let watchdog = crate::watchdog::start(&self.replicas.shard.node, addresses)
+            .map_err(|error| format!("cannot start the watchdog's thread: {error}"))?;
+        spawn(Class::Background, async move {
+            let _watchdog = watchdog;
+            std::future::pending().await
+        });
         Ok(())
     }
 

@@ -1,7 +1,9 @@
-//! Withdraws a node from the cluster while its disk hangs and the others' disks work.
+//! Keeps the deadlines of the drives' probes, and withdraws a node from the cluster while a drive
+//! hangs and the others' disks work.
 //!
 //! Lives on: a thread of its own, because a file system that hangs can also block a shard. The shards
-//! publish their progress (`disk_progress.rs`), and [`DiskLag`] compares it with that of the peers.
+//! publish their progress (`disk_progress.rs`), and [`DiskLag`] compares it and the probes' lag with
+//! that of the peers. Health lists a hung drive whatever that comparison says (`health/drives.rs`).
 //!
 //! | the node's writes have waited for | effect |
 //! |---|---|
@@ -16,12 +18,14 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use context::{DiskLag, NodeContext};
+use controller::health::STALLED_DISKS;
 use metadata::{Image, METADATA_SHARD};
 use runtime::watchdog::{Watchdog, close_connections};
 
+use crate::health::DriveFindings;
+
 /// The lag at which a node withdraws, and the rounds between two closings of its connections.
-const STALLED_ROUNDS: u64 = 50;
-const PROBLEM_KIND: &str = "stalled-disks";
+const STALLED_ROUNDS: u64 = DiskLag::DEADLINE_ROUNDS;
 
 /// The state of the watchdog's thread.
 struct DiskWatchdog {
@@ -30,6 +34,7 @@ struct DiskWatchdog {
     sockets: Vec<PathBuf>,
     /// The rounds since the node has withdrawn.
     rounds_stalled: Option<u64>,
+    findings: DriveFindings,
 }
 
 /// Starts the watchdog of a node whose clients connect to `addresses` and to its Unix sockets.
@@ -38,7 +43,8 @@ pub(crate) fn start(
     addresses: Vec<SocketAddr>,
 ) -> std::io::Result<Watchdog> {
     let sockets = node.setup.addresses.sockets.iter().map(|it| it.path.clone()).collect();
-    let mut state = DiskWatchdog { node: node.clone(), addresses, sockets, rounds_stalled: None };
+    let (node, findings) = (node.clone(), DriveFindings::default());
+    let mut state = DiskWatchdog { node, addresses, sockets, rounds_stalled: None, findings };
     Watchdog::start(DiskLag::ROUND, move || state.check())
 }
 
@@ -52,7 +58,10 @@ impl DiskWatchdog {
         let Some(image) = self.node.metrics.image().filter(|_| self.node.is_ready()) else {
             return;
         };
-        let lag = self.node.disk_lag.end_round();
+        let drives = self.node.drives.listed();
+        let probes = Vec::from_iter(drives.iter().filter_map(|it| Some(it.probe()?.end_round())));
+        let lag = self.node.disk_lag.end_round(&probes);
+        self.findings.publish(&self.node, &drives);
         let is_stalled = (lag >= STALLED_ROUNDS || self.rounds_stalled.is_some())
             && self.is_outrun_by_most(&image);
         if is_stalled != self.rounds_stalled.is_some() {
@@ -84,10 +93,10 @@ impl DiskWatchdog {
                 DiskLag::ROUND * STALLED_ROUNDS as u32
             );
             tracing::error!("{message}");
-            node.problems.report(PROBLEM_KIND, &id, message);
+            node.problems.report(STALLED_DISKS, &id, message);
         } else {
             tracing::info!("writes complete again; this node returns to the cluster");
-            node.problems.clear(PROBLEM_KIND, &id);
+            node.problems.clear(STALLED_DISKS, &id);
         }
     }
 }

@@ -390,7 +390,10 @@ pub fn write_identity<'a>(
 
 /// Returns the identity in the file, and whether the file must be rewritten: a cluster member
 /// without a `directory.id` is assigned one.
-fn parse_identity(
+///
+/// # Errors
+/// The file is corrupt, or belongs to another node.
+pub fn parse_identity(
     path: &Path,
     bytes: &[u8],
     expected: i32,

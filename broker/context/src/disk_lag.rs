@@ -3,7 +3,8 @@
 //! Shared by the shards and the watchdog (`broker/cluster/src/watchdog.rs`). Time is counted in the
 //! watchdog's rounds, so a process that was paused does not blame its disk. Each shard publishes the
 //! round up to which its writes are complete. A shard that is blocked in a system call publishes
-//! nothing, and so lags like one whose writes hang.
+//! nothing, and so lags like one whose writes hang. The probes add the lag of drives on which no shard
+//! waits.
 //!
 //! A lag counts only in comparison: where all disks are slow, no node is outrun.
 
@@ -13,6 +14,9 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use metadata::NodeId;
+use runtime::Mutant;
+
+use crate::drives::ProbeLag;
 
 /// A disk that lags by this many rounds is slow. Only a node with a slow disk sends reports.
 const SLOW_ROUNDS: u64 = 6;
@@ -34,17 +38,26 @@ pub struct DiskLag {
     history: Mutex<History>,
 }
 
+/// The lag in one round. In doubt, a node seems fast to itself and slow to its peers, so that no
+/// leadership moves.
+#[derive(Clone, Copy, Debug, Default)]
+struct Lag {
+    /// Counts against this node.
+    certain: u64,
+    reported: u64,
+}
+
 #[derive(Debug, Default)]
 struct History {
     /// The lag in the last rounds, newest first.
-    own: VecDeque<u64>,
+    own: VecDeque<Lag>,
     /// Each peer's reported lag, and the round in which it arrived.
     reports: BTreeMap<NodeId, (u64, u64)>,
 }
 
 impl History {
     fn longest(&self) -> u64 {
-        self.own.iter().copied().max().unwrap_or(0)
+        self.own.iter().map(|lag| lag.reported).max().unwrap_or(0)
     }
 
     /// A peer without a report is not slow, or is of an earlier release.
@@ -56,10 +69,14 @@ impl History {
 impl DiskLag {
     /// The time between two rounds.
     pub const ROUND: Duration = Duration::from_millis(100);
+    /// A drive hangs once a write has waited for this many rounds.
+    pub const DEADLINE_ROUNDS: u64 = 50;
 
     pub(crate) fn new(shards: usize) -> DiskLag {
-        let complete_until = (0..shards).map(|_| AtomicU64::new(0)).collect();
-        let history = History { own: [0; REPORTED_ROUNDS].into(), reports: BTreeMap::new() };
+        // The shards of a standalone node publish nothing.
+        let complete_until = (0..shards).map(|_| AtomicU64::new(u64::MAX)).collect();
+        let own = [Lag::default(); REPORTED_ROUNDS].into();
+        let history = History { own, reports: BTreeMap::new() };
         DiskLag { round: AtomicU64::new(0), complete_until, history: Mutex::new(history) }
     }
 
@@ -73,15 +90,21 @@ impl DiskLag {
         self.complete_until[shard].store(round, Ordering::Relaxed);
     }
 
-    /// Ends a round, and returns the lag of the slowest shard.
-    pub fn end_round(&self) -> u64 {
+    /// Ends a round, and returns the lag of the slowest shard or drive.
+    pub fn end_round(&self, probes: &[ProbeLag]) -> u64 {
         let oldest = self.complete_until.iter().map(|it| it.load(Ordering::Relaxed)).min();
         let round = self.round.fetch_add(1, Ordering::Relaxed);
-        let (lag, mut history) = (round.saturating_sub(oldest.unwrap_or(round)), self.lock());
+        let of_shards = round.saturating_sub(oldest.unwrap_or(round));
+        let probes = if Mutant::HungDriveKeepsLeaders.is_on() { &[] } else { probes };
+        let lag = Lag {
+            certain: probes.iter().map(|it| it.silent).fold(of_shards, u64::max),
+            reported: probes.iter().map(|it| it.since_due).fold(of_shards, u64::max),
+        };
+        let mut history = self.lock();
         history.own.pop_back();
         history.own.push_front(lag);
         history.reports.retain(|_, (_, at)| round < *at + REPORT_LIFETIME_ROUNDS);
-        lag
+        lag.certain
     }
 
     /// Whether a disk with this lag is slow.
@@ -102,7 +125,8 @@ impl DiskLag {
     /// Whether this node's disk has been slow for a while, and that of `node` is clearly faster.
     pub fn is_outrun_by(&self, node: NodeId) -> bool {
         let history = self.lock();
-        let sustained = history.own.iter().take(SUSTAINED_ROUNDS).copied().min().unwrap_or(0);
+        let recent = history.own.iter().take(SUSTAINED_ROUNDS);
+        let sustained = recent.map(|lag| lag.certain).min().unwrap_or(0);
         let theirs = history.reported(node).unwrap_or(SLOW_ROUNDS);
         DiskLag::is_slow(sustained) && sustained / SLOWER_FACTOR >= theirs
     }
@@ -128,10 +152,11 @@ mod tests {
     /// The rounds until the node is outrun, if shard 1 falls silent and the peer reports `theirs`.
     fn outrun_after(theirs: impl Fn(u64) -> Option<u64>) -> Option<u64> {
         let lag = DiskLag::new(2);
+        lag.set_complete_until(1, 0);
         (0..600).find(|round| {
             lag.set_complete_until(0, *round);
             theirs(*round).inspect(|theirs| lag.record_report(PEER, *theirs));
-            lag.end_round();
+            lag.end_round(&[]);
             lag.is_outrun_by(PEER)
         })
     }
@@ -151,7 +176,7 @@ mod tests {
             assert_eq!(DiskLag::is_slow(lag.report()), round > SLOW_ROUNDS);
             lag.set_complete_until(0, if round <= 17 { 0 } else { round });
             lag.record_report(PEER, 0);
-            lag.end_round();
+            lag.end_round(&[]);
             assert!(!lag.is_outrun_by(PEER));
         }
         assert_eq!(lag.report(), 0);
@@ -164,7 +189,7 @@ mod tests {
         for round in 0..=REPORT_LIFETIME_ROUNDS {
             assert!(lag.outruns(PEER));
             lag.set_complete_until(0, round);
-            lag.end_round();
+            lag.end_round(&[]);
         }
         assert!(!lag.outruns(PEER));
     }

@@ -109,6 +109,53 @@ fn failed_files_on_a_live_node_lead_to_its_drives() {
     assert_problems(&problems(&image, survey(&[])), &expected, "millrace drive list");
 }
 
+fn reporting(kind: &str, subjects: &[&str]) -> NodeState {
+    let affected = subjects.iter().map(|it| (*it).to_owned()).collect();
+    let problems = vec![Finding::new(kind, "m".to_owned(), affected)];
+    NodeState { problems, is_controller: true, ..NodeState::default() }
+}
+
+#[test]
+fn a_node_whose_disk_hangs_is_neither_restarted_nor_given_up() {
+    let mut image = cluster(&[&[1, 2, 3]]);
+    fence(&mut image, &[3]);
+    for has_majority in [true, false] {
+        let hung = NodeState { may_be_stale: true, ..reporting("stalled-disks", &["/b", "3"]) };
+        let responses = [(NodeId(3), hung)].into();
+        let found = problems(&image, Survey { has_majority, responses, ..survey(&[]) });
+        assert_eq!(found[0].message, "nodes whose disk hangs (1): 3 (/b)");
+        assert!(found.iter().all(|it| it.next_step == found[0].next_step), "{found:?}");
+        assert_eq!(found[0].command.as_deref(), Some(WAIT));
+    }
+
+    fence(&mut image, &[2]);
+    let responses = [(NodeId(3), reporting("stalled-disks", &["3"]))].into();
+    let report = assess(&image, THREE_VOTERS, Survey { responses, ..survey(&[]) });
+    assert_eq!(report.voter_candidates, [0; 0]);
+    let found = report.availability.unwrap().problems;
+    assert_eq!(found[1].message, "fenced nodes (2): 2, 3");
+    assert_eq!(found[1].command.as_deref(), Some("millrace cluster recover --lost-nodes 2"));
+}
+
+#[test]
+fn every_failed_or_full_drive_is_listed_with_its_node() {
+    let states = [
+        reporting("failed-disks", &["/a", "/b"]),
+        reporting("full-disks", &["/c"]),
+        reporting("full-disks", &["3"]),
+    ];
+    let responses = (1..).map(NodeId).zip(states).collect();
+    let found = problems(&cluster(&[&[1]]), Survey { responses, ..survey(&[]) });
+    let expected = [
+        "nodes with a failed drive (1): 1 (/a, /b)",
+        "nodes whose disk is nearly full (2): 2 (/c), 3",
+    ];
+    assert_eq!(Vec::from_iter(found.iter().map(|it| &it.message)), expected);
+    let drives = found.iter().flat_map(|it| &it.drives).map(|it| (it.node, &*it.path));
+    assert_eq!(Vec::from_iter(drives), [(1, "/a"), (1, "/b"), (2, "/c")]);
+    assert_eq!(found[1].affected, ["2", "3"]);
+}
+
 #[test]
 fn a_voter_or_a_joining_node_is_a_problem_until_it_has_registered() {
     let mut image = cluster(&[&[1]]);

@@ -5,10 +5,12 @@ use std::process::Command;
 use protocol::messages::MetadataRequest;
 use serde_json::{Value, json};
 
+use crate::drives;
 use crate::node::Node;
 use crate::node::address::own_host;
 use crate::node::cluster::{Cluster, NODES};
 use crate::node::eventually;
+use crate::node::place::{places, wait_for_problems, wait_for_warnings};
 use crate::node::requests::{BY_NAME_MAX, batch, fetch, produce};
 use crate::node::small_disk::{self, Foreign};
 
@@ -237,5 +239,21 @@ fn a_full_disk_is_a_health_problem() {
             (!is_healthy).then_some(output)
         });
         assert!(output.contains("disk is nearly full (1): 1"), "{output}");
+        assert!(output.contains(disk.join("data").to_str().unwrap()), "{output}");
     });
+}
+
+#[test]
+fn a_failed_drive_without_replicas_and_its_wal_copies_are_reported_until_it_is_replaced() {
+    let dir = tempfile::tempdir().unwrap();
+    let place = &places(dir.path(), &[1])[0];
+    let _node = Node::run(drives::command(place, "", "ab"));
+    let failed = drives::drive(place, 'b');
+    std::fs::rename(&failed, drives::drive(place, 'x')).unwrap();
+    let problems = wait_for_problems(place, &["failed-disks"]);
+    assert_eq!(problems[0]["drives"], json!([{ "node": 1, "path": failed }]));
+    wait_for_warnings(place, &["missing-wal-copies"]);
+    std::fs::create_dir(&failed).unwrap();
+    wait_for_problems(place, &[]);
+    wait_for_warnings(place, &[]);
 }

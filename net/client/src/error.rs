@@ -18,7 +18,7 @@ pub enum ClientError {
     Broken { address: String, cause: std::io::Error },
     #[error(
         "{address} accepted the connection but does not respond; it may be waiting for other \
-         nodes: check its log"
+         nodes or for its disk: check its log"
     )]
     Silent { address: String },
     #[error(

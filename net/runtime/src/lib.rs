@@ -33,6 +33,7 @@ pub mod load;
 pub mod memory;
 mod mutant;
 pub mod net;
+pub mod probe;
 pub mod random;
 pub mod recorder;
 pub mod shards;

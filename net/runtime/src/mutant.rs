@@ -74,6 +74,8 @@ mutants! {
     StrayOfAnyEpoch = "stray-of-any-epoch",
     SkipIgnoresStray = "skip-ignores-stray",
     SpilledRunNotSynced = "spilled-run-not-synced",
+    HungDriveKeepsLeaders = "hung-drive-keeps-leaders",
+    SaturatedDriveHangs = "saturated-drive-hangs",
     StallsKeepShortTimeout = "stalls-keep-short-timeout",
     StopRepeatsTransferee = "stop-repeats-transferee",
     LostExtentForgotten = "lost-extent-forgotten",

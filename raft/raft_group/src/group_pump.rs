@@ -26,31 +26,10 @@ use crate::group::Group;
 use crate::group_log::{LogEntry, checksum_of, kind_of};
 use crate::group_state::{HardState, Membership};
 use crate::unwritten::{Unwritten, seal_rewrite};
-use crate::{EntryKind, FrameLog, RaftIndex, RaftShard, ReplicaId, Term};
+use crate::{EntryKind, FrameLog, RaftIndex, ReplicaId, Term};
 
-/// A WAL with this many queued frames gets no further probe.
-const PROBED_FRAMES_MAX: usize = 1024;
 /// A group keeps the memory for this many outgoing messages.
 const MESSAGES_KEPT: usize = 4;
-
-impl<W: FrameLog> RaftShard<W> {
-    /// Writes a frame without effect, so that the WAL shows the disk's latency. It also queues
-    /// behind a write in flight, or an idle WAL would seem twice as fast as a busy one.
-    pub fn probe_disk(&self) {
-        let mut state = self.state.borrow_mut();
-        let first = state.groups.iter().find(|(_, it)| {
-            it.origin.is_none() && it.rewriting.is_none() && it.installing.is_none()
-        });
-        if let Some((&raft_group, _)) =
-            first.filter(|_| state.out.queued_frames < PROBED_FRAMES_MAX)
-        {
-            // A failure of the WAL ends the commit loop.
-            let _ = self.step_group(&mut state, raft_group, |group, out, _, wal| {
-                group.repeat_hard_state(wal, out)
-            });
-        }
-    }
-}
 
 impl Group {
     /// Brings everything outside of `raft` up to date with it. `sealed` is the frame of the one
@@ -138,18 +117,6 @@ impl Group {
     fn needs_hard_state(&self, now: &HardState) -> bool {
         (now.term, now.vote) != (self.framed.term, self.framed.vote)
             || self.wanted_commit > self.framed.commit.0
-    }
-
-    /// Seals the last hard state again, which changes nothing.
-    fn repeat_hard_state<W: FrameLog>(
-        &mut self,
-        wal: &W,
-        out: &mut Outbox,
-    ) -> Result<(), WalError> {
-        let tag = FrameKind::HardState.tag(self.id, self.framed.term, self.framed.commit);
-        let frame = seal_rewrite(wal, tag, &self.framed.encode(), None)?;
-        self.push_unwritten(Unwritten::at(frame.position, frame.bytes), out);
-        Ok(())
     }
 
     fn has_unstable(&self) -> bool {

@@ -8,10 +8,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
+use std::pin::pin;
 use std::rc::Rc;
 
-use context::Sharded;
-use context::drives::RequestedRelocation;
+use context::drives::{DriveCondition, RequestedRelocation};
+use context::{DiskLag, Sharded};
 use futures_util::future::join_all;
 use metadata::{PartitionId, TopicId};
 use protocol::log_dirs::{ContentKind, DirContent, asks_for_contents, set_contents, set_cordoned};
@@ -21,6 +22,8 @@ use protocol::messages::describe_log_dirs_response::{
 use protocol::messages::{DescribeLogDirsRequest, DescribeLogDirsResponse, TopicName};
 use protocol::{ErrorCode, StrBytes};
 use recovery::Need;
+use runtime::fs::{DiskSpace, disk_space};
+use runtime::time::timeout;
 
 use crate::error_codes::KafkaCode;
 use crate::request_context::{Operation, RequestContext};
@@ -58,7 +61,7 @@ pub async fn handle(
             results.push(result.with_error_code(ErrorCode::KafkaStorageError.code()));
             continue;
         }
-        if let Ok(space) = runtime::fs::disk_space(&drive.path).await {
+        if let Some(space) = space_of(shard, &drive.path).await {
             result.total_bytes = saturated(space.total);
             result.usable_bytes = saturated(space.available);
         }
@@ -78,6 +81,20 @@ pub async fn handle(
         }
     }
     response
+}
+
+/// Gives up once any drive hangs, which may block the thread that reads the space of all drives.
+async fn space_of(shard: &ApiShard, dir: &Path) -> Option<DiskSpace> {
+    let mut space = pin!(disk_space(dir));
+    loop {
+        if let Ok(space) = timeout(DiskLag::ROUND, space.as_mut()).await {
+            return space.ok();
+        }
+        let drives = shard.node.drives.online();
+        if drives.iter().any(|drive| drive.condition() == Some(DriveCondition::Hung)) {
+            return None;
+        }
+    }
 }
 
 /// What the online drives hold besides replicas.

@@ -86,10 +86,15 @@ impl Prober {
     }
 
     fn serve(&self, Probe(mut heard): Probe) -> (i64, Connectivity) {
-        let last_heard = |node| self.state_of(node)?.last_heard;
-        heard.retain(|node| last_heard(*node).is_some_and(|at| at.elapsed() <= SILENCE_MAX));
+        heard.retain(|node| self.hears(*node));
         let cuts = self.cuts.borrow().outbound();
         (wall_clock_ms(), Connectivity { heard, cuts, brokers_cut: self.brokers_cut() })
+    }
+
+    /// Whether a node has sent something lately, as a running neighbour does.
+    pub(super) fn hears(&self, node: NodeId) -> bool {
+        let last_heard = self.state_of(node).and_then(|it| it.last_heard);
+        last_heard.is_some_and(|at| at.elapsed() <= SILENCE_MAX)
     }
 
     fn state_of(&self, node: NodeId) -> Option<NodeState> {

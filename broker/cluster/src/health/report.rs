@@ -9,7 +9,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use context::{Images, Problem, ShardContext, pools};
 use controller::QuorumSize;
-use controller::health::{FULL_DISKS, Finding, NodeState, Report, Survey, assess};
+use controller::health::{FULL_DISKS, Finding, NodeState, Report, SLOW_DISKS, Survey, assess};
 use futures_util::future::{LocalBoxFuture, join_all};
 use metadata::{FormatVersion, METADATA_SHARD, NodeId, RaftGroupId, staleness};
 use replica::{DiskReport, DiskState, Raft, ReplicaShard};
@@ -32,6 +32,8 @@ use crate::upgrade::FormatUpgrades;
 const CALL_TIMEOUT: Duration = Duration::from_secs(2);
 /// Outlasts an election, and keeps the console responsive in an outage.
 const ELECTION_WAIT_MAX: Duration = Duration::from_secs(2);
+/// A leader whose followers' disks hang may never be confirmed.
+const CONFIRMATION_WAIT_MAX: Duration = Duration::from_secs(6);
 
 /// Asks a node for its own state.
 #[derive(Serialize, Deserialize)]
@@ -113,7 +115,7 @@ impl Health {
             prober: prober.clone(),
         });
         peers.register(&part, async |_: NodeHealth, it: Rc<Self>| {
-            let kinds = [pools::WARNING_KIND, pools::LIMIT_REACHED_KIND];
+            let kinds = [pools::WARNING_KIND, pools::LIMIT_REACHED_KIND, SLOW_DISKS];
             let warnings = it.shard.node.warnings.list_with_each_of(&kinds);
             let in_doubt = staleness::groups_in_doubt(&it.images.current()).into_iter();
             let in_doubt = in_doubt.filter(|_| !Mutant::LostRunBlamesNetwork.is_on());
@@ -155,11 +157,11 @@ impl Health {
     }
 
     async fn survey(&self) -> Survey {
-        let confirmation = self.quorum.describe_quorum();
-        let quorum = match staleness::lacks_metadata_leader(&self.images.current()) {
-            true => timeout(ELECTION_WAIT_MAX, confirmation).await.ok().flatten(),
-            false => confirmation.await,
+        let limit = match staleness::lacks_metadata_leader(&self.images.current()) {
+            true => ELECTION_WAIT_MAX,
+            false => CONFIRMATION_WAIT_MAX,
         };
+        let quorum = timeout(limit, self.quorum.describe_quorum()).await.ok().flatten();
         let (image, has_majority) = (self.images.current(), quorum.is_some());
         let mut survey = Survey {
             has_majority,
@@ -168,12 +170,18 @@ impl Health {
             ..Survey::default()
         };
         // Without a majority, a node that has returned stays fenced.
-        let is_asked = |node: &NodeId| *node == image.node || !has_majority || image.is_live(*node);
-        let asked = image.nodes.keys().copied().filter(is_asked);
+        let may_run = |node: NodeId| node == image.node || !has_majority || image.is_live(node);
+        // So does one that has withdrawn. A neighbour that is silent is not worth a timeout.
+        let neighbours = self.prober.neighbours(&image);
+        let may_hang = |node: NodeId| self.prober.hears(node) || !neighbours.contains(&node);
+        let asked = image.nodes.keys().copied().filter(|it| may_run(*it) || may_hang(*it));
         for (node, state) in join_all(asked.map(async |it| (it, self.state_of(it).await))).await {
             match state {
-                Some(state) => survey.responses.extend([(node, state)]),
-                None => survey.silent.extend([node]),
+                Some(state) if may_run(node) || state.has_stalled_disk() => {
+                    survey.responses.extend([(node, state)]);
+                }
+                None if may_run(node) => survey.silent.extend([node]),
+                Some(_) | None => {}
             }
         }
         survey

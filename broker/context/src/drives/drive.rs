@@ -2,10 +2,12 @@
 
 use std::ops::Deref;
 use std::path::PathBuf;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU8, AtomicUsize, Ordering};
+use std::sync::{Arc, Mutex, PoisonError};
 
 use metadata::TopicId;
+
+use super::probe_status::{DriveCondition, ProbeStatus};
 
 /// Whether a drive is in use.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -32,6 +34,7 @@ pub struct Drive {
     pub(super) full: AtomicBool,
     pub(super) cordoned: AtomicBool,
     suspected: AtomicBool,
+    probe: Mutex<Option<Arc<ProbeStatus>>>,
     /// It had been retired when it came back, so its replicas may have been given up.
     pub was_retired: bool,
 }
@@ -47,6 +50,7 @@ impl Drive {
             full: AtomicBool::new(false),
             cordoned: AtomicBool::new(false),
             suspected: AtomicBool::new(false),
+            probe: Mutex::default(),
             was_retired,
         })
     }
@@ -89,6 +93,21 @@ impl Drive {
     /// Whether [`Drive::suspect`] was called since the state last changed.
     pub fn is_suspected(&self) -> bool {
         self.suspected.load(Ordering::Relaxed)
+    }
+
+    /// The status of its probe, while one runs.
+    pub fn probe(&self) -> Option<Arc<ProbeStatus>> {
+        self.probe.lock().unwrap_or_else(PoisonError::into_inner).clone()
+    }
+
+    /// Sets [`Drive::probe`].
+    pub fn set_probe(&self, status: Option<Arc<ProbeStatus>>) {
+        *self.probe.lock().unwrap_or_else(PoisonError::into_inner) = status;
+    }
+
+    /// `None` while it completes writes promptly.
+    pub fn condition(&self) -> Option<DriveCondition> {
+        if self.is_online() { self.probe()?.condition() } else { Some(DriveCondition::Failed) }
     }
 
     /// The number of replicas on it.

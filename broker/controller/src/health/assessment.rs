@@ -4,7 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use metadata::{Image, NodeId, RaftGroupId};
 
-use super::availability::{Availability, FULL_DISKS, Replicas, WAITING_GROUPS, supply_lost_runs};
+use super::availability::{Availability, Replicas, WAITING_GROUPS, supply_lost_runs};
+use super::drives::{DrivesByNode, FAILED_DISKS, FULL_DISKS, SLOW_DISKS, STALLED_DISKS, drives_of};
 use super::intent;
 use super::report::{Finding, Report, Step};
 use crate::QuorumSize;
@@ -34,21 +35,35 @@ pub struct NodeState {
     pub voters_intended: usize,
 }
 
+impl NodeState {
+    /// Whether a drive of the node hangs, or the node has withdrawn.
+    pub fn has_stalled_disk(&self) -> bool {
+        self.problems.iter().any(|it| it.kind == STALLED_DISKS)
+    }
+}
+
 /// The health of the cluster. Visits every partition, so call it off the shard.
 pub fn assess(image: &Image, mut size: QuorumSize, mut survey: Survey) -> Report {
     discount_waiting_groups(&mut survey);
     let availability = availability(image, &survey);
     let (mut of_nodes, mut warnings, mut candidates) = (Vec::new(), Vec::new(), Vec::new());
     for (node, state) in survey.responses {
-        if state.is_controller && !state.may_be_stale && !image.is_drained(node) {
+        let is_fit = !state.may_be_stale && !state.has_stalled_disk();
+        if state.is_controller && is_fit && !image.is_drained(node) {
             candidates.push(node);
         }
         size.intended = size.intended.max(state.voters_intended);
         let name =
             |it: Finding| Finding { message: format!("node {}: {}", node.0, it.message), ..it };
-        let problems = state.problems.into_iter().filter(|it| it.kind != FULL_DISKS);
+        let is_listed =
+            |it: &Finding| [STALLED_DISKS, FAILED_DISKS, FULL_DISKS].contains(&&*it.kind);
+        let problems = state.problems.into_iter().filter(|it| !is_listed(it));
         of_nodes.extend(problems.map(name).map(with_step));
-        warnings.extend(state.warnings.into_iter().map(name));
+        let with_drives = |it: Finding| match it.kind == SLOW_DISKS {
+            true => Finding { drives: drives_of(node, &it.affected), ..it },
+            false => it,
+        };
+        warnings.extend(state.warnings.into_iter().map(name).map(with_drives));
     }
     warnings.extend(intent::pending_classes(image));
     let spares = candidates.iter().copied().filter(|node| !survey.voters.contains(node));
@@ -83,6 +98,13 @@ fn availability(image: &Image, survey: &Survey) -> Availability {
     let reporting = |condition: fn(&NodeState) -> bool| {
         survey.responses.iter().filter(|(_, it)| condition(it)).map(|(node, _)| *node).collect()
     };
+    let drives = |kind: &str| {
+        let mut drives = DrivesByNode::default();
+        for (node, state) in &survey.responses {
+            state.problems.iter().filter(|it| it.kind == kind).for_each(|it| drives.add(*node, it));
+        }
+        drives
+    };
     let brokers: BTreeSet<NodeId> = image.brokers().map(|(node, _)| *node).collect();
     let voters: BTreeSet<NodeId> = survey.voters.iter().copied().collect();
     // A removed node follows the log until it learns of its removal.
@@ -99,7 +121,9 @@ fn availability(image: &Image, survey: &Survey) -> Availability {
         brokers,
         silent: survey.silent.clone(),
         cut_off: reporting(|it| it.may_be_stale),
-        full_disks: reporting(|it| it.problems.iter().any(|it| it.kind == FULL_DISKS)),
+        stalled_disks: drives(STALLED_DISKS),
+        failed_disks: drives(FAILED_DISKS),
+        full_disks: drives(FULL_DISKS),
         with_lost_runs: reporting(|it| it.problems.iter().any(|it| it.kind == WAITING_GROUPS)),
         maintenance: image.nodes_in_maintenance().collect(),
         partitions: Default::default(),
@@ -119,7 +143,6 @@ fn availability(image: &Image, survey: &Survey) -> Availability {
 fn with_step(problem: Finding) -> Finding {
     let step = match problem.kind.as_str() {
         WAITING_GROUPS => supply_lost_runs(),
-        "stalled-disks" => Step::wait_after("repair or replace the drive that hangs"),
         "store-failing" => Step::wait_after("make the object store available again"),
         "store-not-configured" => Step::wait_after("restart the node with an object store"),
         "missing-objects" => Step::wait_after("put the missing objects back"),

@@ -8,11 +8,10 @@ use std::collections::BTreeSet;
 use metadata::staleness::{lacks_metadata_leader, working_leader};
 use metadata::{Image, NodeId, PartitionPlacement};
 
+use super::drives::{DrivesByNode, FAILED_DISKS, FULL_DISKS, STALLED_DISKS};
 use super::report::{Finding, Step, Summary, ids, named};
 use crate::has_majority;
 
-/// The kind under which a node reports that one of its drives is below its reserve.
-pub const FULL_DISKS: &str = "full-disks";
 /// The kind under which a node reports the ids of the Raft groups that wait for records it has lost.
 pub const WAITING_GROUPS: &str = "waiting-groups";
 /// The kind under which a node warns that it cannot connect to nodes that others hear from.
@@ -77,7 +76,10 @@ pub struct Availability {
     pub silent: BTreeSet<NodeId>,
     /// Nodes that run, but lack a connection to or from others.
     pub cut_off: BTreeSet<NodeId>,
-    pub full_disks: BTreeSet<NodeId>,
+    /// These nodes run, even if they are fenced.
+    pub stalled_disks: DrivesByNode,
+    pub failed_disks: DrivesByNode,
+    pub full_disks: DrivesByNode,
     /// Nodes that report [`WAITING_GROUPS`].
     pub with_lost_runs: BTreeSet<NodeId>,
     pub maintenance: BTreeSet<NodeId>,
@@ -120,6 +122,7 @@ enum Cause {
     FullDisk,
     NodeRemoved,
     FailedFiles,
+    HungDisk,
     NodeDown,
 }
 
@@ -164,11 +167,13 @@ impl Availability {
     }
 
     fn cause_on(&self, node: NodeId, offline: &[NodeId]) -> Option<Cause> {
-        if self.silent.contains(&node) || self.fenced.contains(&node) {
+        if self.stalled_disks.contains(node) {
+            Some(Cause::HungDisk)
+        } else if self.silent.contains(&node) || self.fenced.contains(&node) {
             Some(Cause::NodeDown)
         } else if self.is_removed(node, offline) {
             Some(Cause::NodeRemoved)
-        } else if self.full_disks.contains(&node) {
+        } else if self.full_disks.contains(node) {
             Some(Cause::FullDisk)
         } else if offline.contains(&node) {
             Some(Cause::FailedFiles)
@@ -187,27 +192,48 @@ impl Availability {
         let of_nodes = |kind, title, nodes: &BTreeSet<NodeId>, cause| {
             Some(Finding::listing(kind, title, ids(nodes))?.with(&self.step(Some(cause))))
         };
+        let of_nodes_down = |kind, title, nodes: &BTreeSet<NodeId>| {
+            let cause = nodes.iter().filter_map(|node| self.cause_on(*node, &[])).max()?;
+            of_nodes(kind, title, nodes, cause)
+        };
+        let of_drives = |kind, title, drives: &DrivesByNode, step: Step| {
+            Some(drives.listing(kind, title)?.with(&step))
+        };
+        let stalled = of_drives(
+            STALLED_DISKS,
+            "nodes whose disk hangs",
+            &self.stalled_disks,
+            self.step(Some(Cause::HungDisk)),
+        );
+        // The clients of a fenced node have moved to other nodes.
+        let stalls_clients = !self.stalled_disks.nodes().is_subset(&self.fenced);
+        let replace_drives = Step::wait_after(&format!(
+            "mount the failed drive of {} again, or replace it (see Disks in the manual)",
+            named(&self.failed_disks.nodes())
+        ));
         let of_partitions = |kind, title, Impaired { names, cause }: &Impaired| {
             Some(Finding::listing(kind, title, names.clone())?.with(&self.step(*cause)))
         };
         let critical = |finding| Finding { critical: true, ..finding };
         let cut_off = "nodes that are cut off from other nodes";
         let problems = [
+            stalled.map(|it| Finding { critical: stalls_clients, ..it }),
             self.lost_majority().map(critical),
-            of_nodes("fenced-nodes", "fenced nodes", &fenced_brokers, Cause::NodeDown),
-            of_nodes(
-                "unreachable-nodes",
-                "nodes that do not respond",
-                &unreachable,
-                Cause::NodeDown,
-            ),
+            of_nodes_down("fenced-nodes", "fenced nodes", &fenced_brokers),
+            of_nodes_down("unreachable-nodes", "nodes that do not respond", &unreachable),
             self.unregistered_nodes(),
             of_nodes("stale-nodes", cut_off, &self.nodes_cut_off(), Cause::CutOff),
-            of_nodes(
+            of_drives(
+                FAILED_DISKS,
+                "nodes with a failed drive",
+                &self.failed_disks,
+                replace_drives,
+            ),
+            of_drives(
                 FULL_DISKS,
                 "nodes whose disk is nearly full",
                 &self.full_disks,
-                Cause::FullDisk,
+                self.step(Some(Cause::FullDisk)),
             )
             .map(critical),
             of_partitions("offline-partitions", "partitions without a working leader", offline)
@@ -230,9 +256,10 @@ impl Availability {
         }
     }
 
-    /// Without a majority every node is stale, and a node that is down is named as such.
+    /// Without a majority every node is stale. A node that is down or hangs is named as such.
     fn nodes_cut_off(&self) -> BTreeSet<NodeId> {
-        self.cut_off.iter().copied().filter(|it| self.has_majority && !self.is_down(*it)).collect()
+        let is_named = |node| self.is_down(node) || self.stalled_disks.contains(node);
+        self.cut_off.iter().copied().filter(|it| self.has_majority && !is_named(*it)).collect()
     }
 
     fn lost_majority(&self) -> Option<Finding> {
@@ -263,7 +290,7 @@ impl Availability {
             Some(Cause::FullDisk) => Step::new(
                 format!(
                     "grow the full volume of {}, or move replicas off it; find the drive with",
-                    named(&self.full_disks)
+                    named(&self.full_disks.nodes())
                 ),
                 "drive list",
             ),
@@ -283,12 +310,21 @@ impl Availability {
                 ),
                 removed_nodes,
             ),
+            Some(Cause::HungDisk) => Step::wait_after(&format!(
+                "repair the storage that hangs on {} (see the kernel log there)",
+                named(&self.stalled_disks.nodes())
+            )),
             Some(Cause::NodeDown) => self.step_for_nodes_down(),
         }
     }
 
     fn step_for_nodes_down(&self) -> Step {
-        let down = self.nodes_down();
+        // A restart would hang too, and the node returns by itself with its records.
+        let stalled = self.stalled_disks.nodes();
+        let down = &self.nodes_down() - &stalled;
+        if down.is_empty() && !stalled.is_empty() {
+            return self.step(Some(Cause::HungDisk));
+        }
         if down.is_empty() {
             return Step::wait_after(
                 "start the metadata voters or repair the network between them",

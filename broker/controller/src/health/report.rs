@@ -50,12 +50,22 @@ pub struct Finding {
     pub message: String,
     /// The nodes, partitions, replicas or directories concerned.
     pub affected: Vec<String>,
+    /// The drives concerned, if it is about drives.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub drives: Vec<AffectedDrive>,
     /// Whether requests of clients fail because of it.
     pub critical: bool,
     /// What to do, unless the message already ends with that. Findings with one cause share it.
     pub next_step: Option<String>,
     /// The command that `next_step` ends with. It never has a flag that accepts a loss of records.
     pub command: Option<String>,
+}
+
+/// A directory of a node's `log.dirs`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct AffectedDrive {
+    pub node: i32,
+    pub path: String,
 }
 
 impl Finding {

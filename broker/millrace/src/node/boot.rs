@@ -112,6 +112,9 @@ pub enum BootError {
     /// A listener could not be opened.
     #[error("{0}")]
     Listen(String),
+    /// A drive's probe could not start.
+    #[error("cannot start the thread that probes a drive: {0}")]
+    Probe(std::io::Error),
     /// The metadata could not be restored or changed.
     #[error("{0}")]
     Metadata(String),
@@ -402,10 +405,11 @@ async fn coordinate_boot(
     // Deletions come first, because the next step may need the disk space.
     shard.recovery.leftovers.resume_deletions().await;
     finish_resharding(shard, streams, drives.as_mut(), stale_copies).await?;
-    match drives {
-        Some(drives) => drives::start_monitor(shard, drives),
+    let watched = match drives {
+        Some(drives) => drives::start_monitor(shard, drives).await,
         None => drives::watch_sole_drive(shard.node.clone()).await,
-    }
+    };
+    watched.map_err(BootError::Probe)?;
     if shard.node.is_recovering_alone.load(Ordering::Relaxed) {
         lost_majority::complete(shard).await?;
     }

@@ -51,6 +51,8 @@ pub mod names;
 mod page_cache;
 #[path = "../linux/port_claim.rs"]
 pub mod port_claim;
+#[path = "../linux/probe.rs"]
+pub mod probe;
 #[path = "../linux/queue.rs"]
 mod queue;
 #[path = "../linux/random.rs"]

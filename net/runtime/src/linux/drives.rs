@@ -20,7 +20,10 @@ pub(super) fn queue_of(fd: &OwnedFd) -> Arc<DriveQueue> {
     unsafe { libc::statx(fd.as_raw_fd(), c"".as_ptr(), flags, 0, &mut stat) };
     let mut queues = QUEUES.lock().unwrap_or_else(PoisonError::into_inner);
     let device = (stat.stx_dev_major, stat.stx_dev_minor);
-    let new = || Arc::new(DriveQueue::new(commits_bypass_cache(&sysfs_dir(device))));
+    let new = || {
+        let dir = sysfs_dir(device);
+        Arc::new(DriveQueue::new(commits_bypass_cache(&dir), dir.join("stat")))
+    };
     Arc::clone(queues.entry(device).or_insert_with(new))
 }
 
@@ -36,6 +39,11 @@ fn commits_bypass_cache(device: &Path) -> bool {
     let mut below = std::fs::read_dir(disk.join("slaves")).into_iter().flatten().flatten();
     (has("queue/fua", "1\n") || has("queue/write_cache", "write through\n"))
         && below.all(|it| commits_bypass_cache(&it.path()))
+}
+
+/// The fifth field of a device's `stat` file.
+pub fn writes_completed(stat_file: &Path) -> Option<u64> {
+    std::fs::read_to_string(stat_file).ok()?.split_whitespace().nth(4)?.parse().ok()
 }
 
 /// Every queue.
@@ -59,6 +67,15 @@ mod tests {
     use std::fs;
 
     use super::*;
+
+    #[test]
+    fn completed_writes_are_read_from_the_counters_of_a_device() {
+        let root = tempfile::tempdir().unwrap();
+        let stat = root.path().join("stat");
+        assert_eq!(writes_completed(&stat), None);
+        fs::write(&stat, "   91     2  7310   44   685    13  9120  570    0  612  614\n").unwrap();
+        assert_eq!(writes_completed(&stat), Some(685));
+    }
 
     #[test]
     fn commits_bypass_the_cache_only_if_every_drive_of_the_device_allows_it() {

@@ -14,6 +14,7 @@ pub mod mailbox;
 pub mod names;
 pub mod net;
 pub mod port_claim;
+pub mod probe;
 pub mod random;
 pub mod signal;
 pub mod socket;

@@ -17,7 +17,15 @@ pub struct Watchdog {
     _stops_on_drop: Sender<Infallible>,
 }
 
-pub fn start(interval: Duration, mut round: impl FnMut() + Send + 'static) -> io::Result<Watchdog> {
+pub fn start(interval: Duration, round: impl FnMut() + Send + 'static) -> io::Result<Watchdog> {
+    start_named("watchdog", interval, round)
+}
+
+pub(super) fn start_named(
+    name: &str,
+    interval: Duration,
+    mut round: impl FnMut() + Send + 'static,
+) -> io::Result<Watchdog> {
     let run = move |owner: Receiver<Infallible>| {
         loop {
             std::thread::park_timeout(interval);
@@ -27,7 +35,7 @@ pub fn start(interval: Duration, mut round: impl FnMut() + Send + 'static) -> io
             round();
         }
     };
-    Ok(Watchdog { _stops_on_drop: start_worker("watchdog", run)? })
+    Ok(Watchdog { _stops_on_drop: start_worker(name, run)? })
 }
 
 pub fn close_connections(

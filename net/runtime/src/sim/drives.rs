@@ -42,6 +42,11 @@ impl Disk {
     }
 }
 
+/// Only the node writes to a simulated drive, which has no counters of its own.
+pub fn writes_completed(_stat_file: &Path) -> Option<u64> {
+    None
+}
+
 /// The queues of the current node.
 pub fn queues() -> Vec<Arc<DriveQueue>> {
     all().into_iter().map(|(_, queue)| queue).collect()

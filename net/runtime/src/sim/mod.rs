@@ -64,6 +64,7 @@ pub(crate) mod file_system;
 pub(crate) mod mailbox;
 pub(crate) mod names;
 pub(crate) mod net;
+pub(crate) mod probe;
 pub(crate) mod random;
 pub(crate) mod signal;
 pub(crate) mod start;

@@ -20,7 +20,10 @@ pub fn impair(cluster: &Cluster, index: usize) -> bool {
         }
         _ => {
             cluster.mark("a disk hung");
-            let paths = ["*", "*", "*.wal", "*.log", "staged-"][cluster.below(5) as usize];
+            // On a node with one drive, that is the whole disk.
+            let drives = super::drives::dirs(&cluster.plan);
+            let drive = drives[cluster.below(drives.len() as u64) as usize];
+            let paths = ["*", drive, "*.wal", "*.log", "staged-"][cluster.below(5) as usize];
             node.with_disk(|disk| disk.faults_mut().hung = Some(paths));
         }
     }

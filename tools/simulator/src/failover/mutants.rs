@@ -8,6 +8,7 @@ use std::panic::UnwindSafe;
 pub const CAUGHT: &[Mutant] = &[
     Mutant::ConditionIgnoresUncommitted,
     Mutant::ExtentBeforeDriveCheckpoint,
+    Mutant::HungDriveKeepsLeaders,
     Mutant::LargeBatchIndexedLate,
     Mutant::NewSegmentNameNotSynced,
     Mutant::QueuedBatchSkipsReplicaAcks,
@@ -15,6 +16,7 @@ pub const CAUGHT: &[Mutant] = &[
     Mutant::RunningSyncShared,
     Mutant::RunsWhileVoterDown,
     Mutant::StartMountsOneWalCopy,
+    Mutant::SaturatedDriveHangs,
     Mutant::SyncErrorNotShared,
     Mutant::UnwrittenIndexClaimed,
     Mutant::LostReportedAsAbsent,

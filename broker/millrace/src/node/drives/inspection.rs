@@ -1,7 +1,7 @@
 //! What a directory of `log.dirs` holds, and whether it can be written.
 
 use std::io::{self, ErrorKind};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use context::drives::Manifest;
 use context::{Formation, Identity, data_dir, private_dir};
@@ -88,12 +88,18 @@ impl Content {
     }
 }
 
+pub(super) const PROBE_CONTENT: &[u8] = b"probe\n";
+
+/// The file that tests whether the drive at `dir` can be written.
+pub(super) fn probe_file(dir: &Path) -> PathBuf {
+    private_dir(dir).join("probe")
+}
+
 /// Writes and syncs a small file. A full drive has not failed.
 pub(super) async fn probe_write(dir: &Path) -> io::Result<()> {
     let write = async {
-        let path = private_dir(dir).join("probe");
-        let file = File::open(path, &OpenOptions::READ_WRITE_CREATE).await?;
-        file.write_all_at(0, b"probe\n".as_slice().into()).await?;
+        let file = File::open(probe_file(dir), &OpenOptions::READ_WRITE_CREATE).await?;
+        file.write_all_at(0, PROBE_CONTENT.into()).await?;
         file.sync_data().await
     };
     write.await.or_else(|error| if is_shortage(&error) { Ok(()) } else { Err(error) })

@@ -13,7 +13,8 @@
 //! | `opening.rs` | opens the directories at startup |
 //! | `drive_set.rs` | admits and fails drives, and stores the manifest |
 //! | `streams.rs` | keeps the copies of a shard's WAL |
-//! | `monitor.rs` | finds failed, returned and replaced drives |
+//! | `probe.rs` | tests one drive, on a thread of its own |
+//! | `monitor.rs` | takes failed drives offline, and admits returned and replaced ones |
 //! | `sole_drive.rs` | stops a node with one drive if that vanishes |
 //! | `history.rs` | has the cluster remember failures, to reject a start from a stale drive |
 
@@ -23,6 +24,7 @@ mod history;
 mod inspection;
 mod monitor;
 mod opening;
+mod probe;
 mod sole_drive;
 mod streams;
 mod survey;

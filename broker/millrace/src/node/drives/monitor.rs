@@ -1,17 +1,16 @@
-//! Finds drives that have failed, have come back or were replaced; one task on shard 0.
-//!
-//! Writes to open files still succeed after their directory was removed or unmounted, so a drive is
-//! checked by name: its `meta.properties` must have its id, and a probe file must accept a synced
-//! write.
+//! Takes a drive offline when its probe finds a fault, and admits drives that have come back or were
+//! replaced; one task on shard 0. Exactly the online drives have a probe.
 
 use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
+use std::io;
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
-use context::drives::{Drive, DriveState};
-use context::{DataDirError, Formation, Sharded, data_dir};
+use context::drives::{Drive, DriveState, ProbeFault};
+use context::{DataDirError, Sharded};
 use futures_util::future::join_all;
 use metadata::TopicId;
 use runtime::task::{self, Class};
@@ -20,13 +19,11 @@ use runtime::time::{Instant, sleep};
 use super::copy_choice::Superseded;
 use super::drive_set::{DriveSet, log_failure};
 use super::history::FailureReporter;
-use super::inspection::{Candidate, Content, inspect, is_shortage, probe_write};
+use super::inspection::{Candidate, Content, inspect};
+use super::probe::{CHECK_INTERVAL, DriveProbe};
 use super::streams::WalCopies;
 use crate::node::shard::Shard;
 
-pub(super) const CHECK_INTERVAL: Duration = Duration::from_millis(250);
-/// Every so many checks include a synced write.
-const CHECKS_PER_WRITE: u64 = 8;
 /// A directory is used once so many checks in a row find it unchanged: it may be half removed, or
 /// half restored.
 const STABLE_CHECKS: u32 = 8;
@@ -36,6 +33,7 @@ const COMPARE_AGAIN_AFTER: Duration = Duration::from_secs(30);
 struct Monitor {
     shard: Rc<Shard>,
     set: DriveSet,
+    probes: BTreeMap<TopicId, DriveProbe>,
     /// For each entry of `log.dirs` that has failed: what was found there, and how often in a row.
     found: Vec<(Candidate, u32)>,
     /// When each drive was last found to have writes that the node lacks.
@@ -46,23 +44,28 @@ struct Monitor {
 }
 
 /// Starts the monitor, once the shards have opened their partitions.
-pub(in crate::node) fn start_monitor(shard: &Rc<Shard>, set: DriveSet) {
+pub(in crate::node) async fn start_monitor(shard: &Rc<Shard>, set: DriveSet) -> io::Result<()> {
+    let mut probes = BTreeMap::new();
+    for drive in shard.node.drives.online() {
+        probes.insert(drive.id, DriveProbe::start(&shard.node, &drive).await?);
+    }
     let found = vec![(Candidate::Blank, 0); shard.node.drives.listed().len()];
     let reporter = FailureReporter::start(shard);
     reporter.report(&set.manifest);
     let (shard, forked_at) = (shard.clone(), BTreeMap::new());
-    let monitor = Monitor { shard, set, found, forked_at, is_unsaved: false, reporter };
+    let monitor = Monitor { shard, set, probes, found, forked_at, is_unsaved: false, reporter };
     task::spawn(Class::Latency, monitor.run_loop()).detach();
+    Ok(())
 }
 
 impl Monitor {
     async fn run_loop(mut self) {
-        for round in 1.. {
+        loop {
             let listed = self.shard.node.drives.listed();
             for (position, drive) in listed.iter().enumerate() {
                 if !drive.is_online() {
                     self.look_for_return(position, drive).await;
-                } else if let Err(cause) = self.check(drive, round % CHECKS_PER_WRITE == 0).await {
+                } else if let Some(cause) = self.fault_of(drive).await {
                     self.found[position].1 = 0;
                     self.fail(drive, &cause).await;
                 }
@@ -78,28 +81,25 @@ impl Monitor {
         }
     }
 
-    async fn check(&self, drive: &Drive, writes: bool) -> Result<(), String> {
-        let node_id = self.shard.node.config.node_id;
-        match data_dir::read_identity(&drive.path, node_id, Formation::Agreed).await {
-            Ok(Some((identity, _))) if identity.directory == drive.id => {}
-            Ok(Some(_)) => return Err("another drive is in its place".to_owned()),
-            Ok(None) => return Err("it was removed or unmounted".to_owned()),
-            Err(DataDirError::Io { source, .. }) if is_shortage(&source) => {}
-            Err(error) => return Err(error.to_string()),
-        }
-        if drive.is_suspected() {
-            return Err("a write or a sync has failed".to_owned());
-        }
-        match writes {
-            true => {
-                probe_write(&drive.path).await.map_err(|error| format!("cannot write: {error}"))
-            }
-            false => Ok(()),
+    /// Why an online drive must go offline. Starts the probe of a drive that has none.
+    async fn fault_of(&mut self, drive: &Arc<Drive>) -> Option<String> {
+        let probe = match self.probes.entry(drive.id) {
+            Entry::Occupied(probe) => probe.into_mut(),
+            Entry::Vacant(entry) => match DriveProbe::start(&self.shard.node, drive).await {
+                Ok(probe) => entry.insert(probe),
+                Err(error) => return Some(format!("cannot start its probe's thread: {error}")),
+            },
+        };
+        match probe.fault() {
+            Some(ProbeFault::Gone(_)) => Some("it was removed, unmounted or replaced".to_owned()),
+            Some(ProbeFault::Error(cause)) => Some(cause),
+            None => drive.is_suspected().then(|| "a write or a sync has failed".to_owned()),
         }
     }
 
     async fn fail(&mut self, drive: &Drive, cause: &str) {
         log_failure(&drive.path, cause);
+        self.probes.remove(&drive.id);
         self.shard.node.drives.set_state(drive, DriveState::Failed);
         self.detach_wals(drive).await;
         self.set.manifest.update(drive.id, |entry| entry.failures += 1);

@@ -2,33 +2,29 @@
 //!
 //! Writes to the open WAL would still succeed, and acknowledge records that no restart can find.
 
-use std::io::ErrorKind;
+use std::io;
 use std::sync::Arc;
+use std::time::Duration;
 
-use context::{NodeContext, data_dir};
-use runtime::fs;
+use context::NodeContext;
+use context::drives::ProbeFault;
 use runtime::task::{self, Class};
 use runtime::time::sleep;
 
-use super::monitor::CHECK_INTERVAL;
+use super::probe::DriveProbe;
 
-/// Starts the checks, once the directory has its identity.
-pub(in crate::node) async fn watch_sole_drive(node: Arc<NodeContext>) {
-    let wal = data_dir::stream_dir(&node.config.data_dir, 0);
-    let mut first = fs::inode(&wal).await.ok();
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
+
+/// Starts the drive's probe, once the directory has its identity.
+pub(in crate::node) async fn watch_sole_drive(node: Arc<NodeContext>) -> io::Result<()> {
+    let probe = DriveProbe::start(&node, &node.drives.find(None)).await?;
     let watch = async move {
-        let identity = node.config.data_dir.join(data_dir::META_PROPERTIES);
-        // A drive that returns other errors also fails the WAL's writes.
         let gone = loop {
-            match fs::inode(&wal).await {
-                Ok(inode) if inode != *first.get_or_insert(inode) => break wal,
-                Err(error) if error.kind() == ErrorKind::NotFound => break wal,
-                Ok(_) | Err(_) => {}
+            match probe.fault() {
+                Some(ProbeFault::Gone(path)) => break path,
+                // Health reports the error. The node stops if it fails the WAL's writes too.
+                Some(ProbeFault::Error(_)) | None => sleep(POLL_INTERVAL).await,
             }
-            if !fs::exists(&identity).await.unwrap_or(true) {
-                break identity;
-            }
-            sleep(CHECK_INTERVAL).await;
         };
         node.fail(format!(
             "{} is gone: the log directory was removed or unmounted. Mount it again, or replace \
@@ -38,4 +34,5 @@ pub(in crate::node) async fn watch_sole_drive(node: Arc<NodeContext>) {
         runtime::shards::fail_stop("the log directory is gone");
     };
     task::spawn(Class::Latency, watch).detach();
+    Ok(())
 }

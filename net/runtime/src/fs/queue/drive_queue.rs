@@ -4,6 +4,8 @@
 //! held neither across I/O nor while a task is woken.
 
 use std::io;
+use std::path::PathBuf;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::Waker;
 use std::time::Duration;
@@ -24,7 +26,13 @@ const SMALL_COMMIT_BYTES_MAX: u64 = 64 << 10;
 const FREED_PIECES: u64 = 8;
 
 #[derive(Default)]
-pub(crate) struct DriveQueue(Mutex<State>);
+pub(crate) struct DriveQueue {
+    state: Mutex<State>,
+    /// Outside the lock, which a thread of a lower priority than the shards must not hold.
+    writes_completed: AtomicU64,
+    /// The kernel's counters of the device.
+    stat_file: Option<PathBuf>,
+}
 
 #[derive(Default)]
 struct State {
@@ -66,8 +74,6 @@ pub struct DriveStats {
 /// Whether a drive completes its queued work.
 #[derive(Clone, Copy, Debug)]
 pub struct DriveProgress {
-    /// Whether a piece of queued work is in flight.
-    pub is_busy: bool,
     /// When the drive last completed a piece of queued work.
     pub last_piece_end: Option<Instant>,
 }
@@ -78,8 +84,19 @@ pub struct DriveWatch(pub(crate) Arc<DriveQueue>);
 impl DriveWatch {
     /// The drive's progress now.
     pub fn progress(&self) -> DriveProgress {
-        let state = self.0.current();
-        DriveProgress { is_busy: !state.scheduler.is_idle(), last_piece_end: state.last_piece_end }
+        DriveProgress { last_piece_end: self.0.state().last_piece_end }
+    }
+
+    /// The number of commits and pieces of bulk writes that the drive has completed; on any thread.
+    /// Reads do not count, because a frozen file system still serves them.
+    pub fn writes_completed(&self) -> u64 {
+        self.0.writes_completed.load(Ordering::Relaxed)
+    }
+
+    /// The kernel's count of completed writes, which includes write-back and other programs. Zero
+    /// for a file system without a block device. Reads sysfs, so call it outside the shards.
+    pub fn device_writes_completed(&self) -> u64 {
+        self.0.stat_file.as_deref().and_then(world::drives::writes_completed).unwrap_or(0)
     }
 }
 
@@ -105,12 +122,13 @@ pub fn drive_stats() -> Vec<DriveStats> {
 
 impl DriveQueue {
     #[cfg(not(simulation))]
-    pub fn new(commits_bypass_cache: bool) -> DriveQueue {
-        DriveQueue(Mutex::new(State { commits_bypass_cache, ..State::default() }))
+    pub fn new(commits_bypass_cache: bool, stat_file: PathBuf) -> DriveQueue {
+        let state = Mutex::new(State { commits_bypass_cache, ..State::default() });
+        DriveQueue { state, stat_file: Some(stat_file), ..DriveQueue::default() }
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// The state, with the budget open if small commits have ceased.
@@ -185,6 +203,10 @@ impl DriveQueue {
         dispatch(state);
     }
 
+    pub(super) fn count_completed_write(&self) {
+        self.writes_completed.fetch_add(1, Ordering::Relaxed);
+    }
+
     pub(super) fn grants(&self) -> u64 {
         self.state().scheduler.grants()
     }
@@ -223,6 +245,7 @@ impl Commit<'_> {
     /// Reports the write's result with its duration, and returns the result.
     pub fn end(self, written: io::Result<Duration>) -> io::Result<()> {
         let latency = written?;
+        self.queue.count_completed_write();
         let mut state = self.queue.state();
         // No budget would shorten the wait for another shard's large commit.
         if state.large_commits_begun != self.large_commits_ended {

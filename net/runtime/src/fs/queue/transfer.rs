@@ -23,6 +23,7 @@ const STALL: Duration = Duration::from_millis(100);
 pub(crate) struct Transfer {
     queue: Arc<DriveQueue>,
     class: IoClass,
+    is_write: bool,
     bytes_left: u64,
     ticket: Option<Ticket>,
 }
@@ -31,13 +32,13 @@ impl Transfer {
     /// A read of `bytes`, in the class of the running task.
     pub fn read(queue: Arc<DriveQueue>, bytes: usize) -> Transfer {
         let class = IoClass::current_or(IoClass::Read);
-        Transfer { queue, class, bytes_left: bytes as u64, ticket: None }
+        Transfer { queue, class, is_write: false, bytes_left: bytes as u64, ticket: None }
     }
 
     /// A write of `bytes`, in the class of the running task.
     pub fn write(queue: Arc<DriveQueue>, bytes: u64) -> Transfer {
         let class = IoClass::current_or(IoClass::Ingest);
-        Transfer { queue, class, bytes_left: bytes, ticket: None }
+        Transfer { queue, class, is_write: true, bytes_left: bytes, ticket: None }
     }
 
     /// Waits until a sync or a truncation may run, which cannot be split.
@@ -50,6 +51,10 @@ impl Transfer {
     /// Waits until the next piece may run, and returns its length: whole blocks, except for the last
     /// piece. `None` after that one.
     pub async fn next_piece(&mut self) -> Option<usize> {
+        // Unlike a drop, this call shows that the previous piece was not abandoned.
+        if self.is_write && self.ticket.is_some() {
+            self.queue.count_completed_write();
+        }
         if self.bytes_left == 0 {
             self.release();
             return None;
