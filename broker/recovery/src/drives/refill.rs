@@ -184,7 +184,7 @@ impl Refill {
         let can_restart = has_source || lost.is_empty();
         if (drive.is_retired() && (can_restart || discards)) || (is_moving && can_restart) {
             // The rebuild takes the rest from the strays, and skips only what they lack.
-            let kept_from = strays.first.unwrap_or(i64::MAX);
+            let kept_from = strays.first.filter(|_| !can_restart).unwrap_or(i64::MAX);
             if !can_restart && kept_from > lost.start {
                 let end = lost_end.min(kept_from);
                 tracing::error!(

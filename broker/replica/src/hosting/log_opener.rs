@@ -14,7 +14,7 @@ use context::drives::DriveLease;
 use context::{Images, NodeContext, ShardContext};
 use local_store::checkpoint::{ChangeList, Tracked};
 use local_store::log::{LeaderEpochs, Log, LogConfig, LogState, LogStore, LogStoreOptions};
-use metadata::{Extensions, FormatVersion, PartitionId, PartitionPlacement, Topic};
+use metadata::{Extensions, FormatVersion, Image, PartitionId, PartitionPlacement, Topic};
 use partition::{ColdLog, PartitionState, Purge, StoredLog};
 use runtime::Mutant;
 use runtime::sync::Semaphore;
@@ -306,7 +306,7 @@ impl LogOpener {
     }
 
     /// Deletes the files of partitions whose topics `image` no longer has.
-    pub(crate) async fn delete_logs(&self, gone: &[Rc<Partition>], image: &metadata::Image) {
+    pub(crate) async fn delete_logs(&self, gone: &[Rc<Partition>], image: &Image) {
         let reason = |partition: &Partition| disposal_of_dropped(image, partition.id);
         for alike in gone.chunk_by(|one, next| reason(one) == reason(next)) {
             let logs: Vec<_> = alike.iter().map(|partition| partition.log.clone()).collect();
@@ -317,7 +317,7 @@ impl LogOpener {
     }
 
     /// Closes partitions whose topics `image` no longer has, and retires their spill logs.
-    pub(crate) fn close_dropped(&self, gone: &[Rc<Partition>], image: &metadata::Image) {
+    pub(crate) fn close_dropped(&self, gone: &[Rc<Partition>], image: &Image) {
         gone.iter().for_each(|it| self.spills.detach(it, disposal_of_dropped(image, it.id)));
         self.close(gone);
     }

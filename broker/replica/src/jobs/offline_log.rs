@@ -142,8 +142,8 @@ impl OfflineLog {
         Ok(())
     }
 
-    /// Restarts the segments on another drive, at the end of `proof`, and leaves their old directory
-    /// alone. A checkpoint must come before they reopen.
+    /// Restarts the segments on another drive, at the end of `proof`, and leaves their old
+    /// directory alone. A checkpoint must come before they reopen.
     pub fn restart_on(&self, drive: DriveLease, proof: &dyn Obsolete) -> Result<(), LogError> {
         self.spill()?;
         let (Partition { log, state, .. }, restart_at) = (&*self.partition, proof.end_offset());

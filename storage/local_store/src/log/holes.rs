@@ -119,8 +119,8 @@ impl Holes {
 }
 
 impl Log {
-    /// The holes that are known without I/O. A log that is idle or has not been used since the start
-    /// may lack placeholders and marks, and may report later ends.
+    /// The holes that are known without I/O. A log that is idle or has not been used since the
+    /// start may lack placeholders and marks, and may report later ends.
     pub fn known_holes(&self) -> Holes {
         let inner = self.inner.borrow();
         let (segments, mut holes) = (&inner.segments, Vec::new());
