@@ -125,7 +125,7 @@ impl Repairer {
     pub(crate) fn first_to_repair(&self, partition: &Partition) -> Option<i64> {
         let segments = (partition.id, i64::MIN)..=(partition.id, i64::MAX);
         let queued = self.corrupt.borrow().range(segments).next().map(|(_, base)| *base);
-        queued.into_iter().chain(partition.known_holes().segments_to_repair()).min()
+        queued.into_iter().chain(partition.known_holes().first_uncleanable()).min()
     }
 
     /// The offset from which the replica does not count as a copy.

@@ -81,7 +81,7 @@ pub use hooks::observers::{Observers, ReplicaObserver};
 pub use hosting::groups::GroupHost;
 pub use hosting::installer::ImageInstaller;
 pub use hosting::log_opener::LogOpener;
-pub use hosting::obsolete_files::{DeletedTopic, Unassigned, is_deleted};
+pub use hosting::obsolete_files::{DeletedTopic, is_deleted};
 pub use hosting::reassigned_replicas::ReassignedReplicas;
 pub use hosting::unreplayed::UnreplayedBatches;
 pub use jobs::locked_log::{LockedLog, LogLocks};
@@ -115,7 +115,7 @@ pub use read::part::{AbortQuery, Read, ReadError, ReadLimits, ReadPart, ReadResu
 pub use read::reader::{PartitionReader, diverging, empty_read};
 pub use read::segment_errors::SegmentErrors;
 pub use read::stored_read::StoredRead;
-pub use read::strays::{find_in_strays, first_offset_in_strays, index_of_stray};
+pub use read::strays::{find_in_strays, first_supplied_by_strays, index_of_stray};
 pub use read::subscriptions::{Subscription, Subscriptions};
 pub use read::watcher::{WatchId, Watcher};
 pub use shard::ReplicaShard;

@@ -15,9 +15,7 @@ use local_store::log::{
     rename_dirs,
 };
 use metadata::PartitionId;
-use replica::{
-    Checkpointer, Maintenance, Membership, Partition, Partitions, ReplicaShard, Unassigned,
-};
+use replica::{Checkpointer, Maintenance, Membership, Partition, Partitions, ReplicaShard};
 use runtime::fs::{self, File, OpenOptions};
 use runtime::task::yield_if_slice_used;
 use upkeep::partition_of;
@@ -35,6 +33,11 @@ impl Proof for UnfinishedCopy {}
 struct Duplicate;
 
 impl Proof for Duplicate {}
+
+/// The committed metadata has taken a replica off this node since its directory was noted.
+struct Orphan;
+
+impl Proof for Orphan {}
 
 /// Deletes what replicas have left behind on drives.
 pub struct Leftovers {
@@ -228,8 +231,10 @@ impl Leftovers {
         let named =
             listed.filter(|it| partition_of(&it.name).is_some_and(|(_, index)| index == id.index));
         let dirs: Vec<_> = named.map(|entry| (drive.path.join(entry.name), id.topic.0)).collect();
-        let Some(proof) = Unassigned::of(&self.images.current(), id) else { return Ok(()) };
-        self.log_store.rename_topic_dirs(&dirs, RenameReason::deletion(proof)).await.map(drop)
+        if self.images.current().is_adding_replica(id, image.node) {
+            return Ok(());
+        }
+        self.log_store.rename_topic_dirs(&dirs, RenameReason::deletion(Orphan)).await.map(drop)
     }
 }
 

@@ -5,15 +5,18 @@
 //! the other replicas. The only replica of a partition gives up records only with
 //! `millrace.log.dirs.discard.lost`, and only those that no stray supplies.
 
+use std::cell::RefCell;
+use std::collections::BTreeSet;
 use std::ops::Range;
+use std::path::PathBuf;
 use std::rc::Rc;
 
 use context::drives::DriveLease;
 use context::{Images, ShardContext};
-use local_store::log::LogError;
+use local_store::log::{FoundBatches, LogError};
 use replica::{
-    Membership, Obsolete, OfflineLog, Partition, ReplicaShard, SpillObsolete,
-    first_offset_in_strays,
+    Membership, Obsolete, OfflineLog, Partition, ReplicaShard, Spill, SpillObsolete,
+    first_supplied_by_strays,
 };
 use runtime::Mutant;
 
@@ -67,6 +70,8 @@ pub(crate) struct StraySearch {
 
 /// Chooses the drive on which an offline replica is rebuilt.
 pub(crate) struct Refill {
+    /// The spill logs of the replicas whose discarding is left to their rebuild.
+    partly_discarded: RefCell<BTreeSet<Rc<PathBuf>>>,
     leftovers: Rc<Leftovers>,
     shard: ShardContext,
     images: Images,
@@ -76,6 +81,7 @@ pub(crate) struct Refill {
 impl Refill {
     pub(crate) fn new(replicas: &ReplicaShard, leftovers: &Rc<Leftovers>) -> Rc<Refill> {
         Rc::new(Refill {
+            partly_discarded: RefCell::default(),
             leftovers: leftovers.clone(),
             shard: replicas.shard.clone(),
             images: replicas.images.clone(),
@@ -96,27 +102,42 @@ impl Refill {
         partition: &Partition,
         offsets: Range<i64>,
     ) -> Result<Option<i64>, CopyError> {
-        if offsets.is_empty() {
-            return Ok(None);
-        }
-        let first = first_offset_in_strays(&self.shard.node, partition, offsets).await;
-        first.map_err(|_| CopyError::Invalid(STRAYS_UNKNOWN.to_owned()))
+        Ok(self.supplied(partition, offsets).await?.first().map(|(first, _)| first.base_offset))
     }
 
-    /// How far the only replica may skip the `gap` before its spill log, whose first batch no stray
-    /// has supplied.
-    pub(crate) async fn skippable_until(
+    async fn supplied(
+        &self,
+        partition: &Partition,
+        offsets: Range<i64>,
+    ) -> Result<FoundBatches, CopyError> {
+        if offsets.is_empty() {
+            return Ok(Vec::new());
+        }
+        let found = first_supplied_by_strays(&self.shard.node, partition, offsets).await;
+        found.map_err(|_| CopyError::Invalid(STRAYS_UNKNOWN.to_owned()))
+    }
+
+    /// The batches with which the only replica continues within a `gap` whose first batch no stray
+    /// has supplied. Without any, it may skip the whole gap.
+    pub(crate) async fn batches_after_loss(
         &self,
         partition: &Partition,
         gap: Range<i64>,
-    ) -> Result<i64, CopyError> {
+    ) -> Result<FoundBatches, CopyError> {
         if self.needs_consent(partition) && !self.images.settings().drives.discards_lost {
             return Err(CopyError::Invalid(LOST.to_owned()));
         }
-        match self.first_in_strays(partition, gap.clone()).await? {
-            Some(first) if first <= gap.start => Err(CopyError::Invalid(STRAYS_UNKNOWN.to_owned())),
-            first => Ok(first.unwrap_or(gap.end)),
+        let found = self.supplied(partition, gap.clone()).await?;
+        match found.first().is_some_and(|(first, _)| first.base_offset <= gap.start) {
+            true => Err(CopyError::Invalid(STRAYS_UNKNOWN.to_owned())),
+            false => Ok(found),
         }
+    }
+
+    /// Whether an operator has given up those lost ranges of this spill log that no stray supplies.
+    /// A restart forgets that, and the ranges then stay lost.
+    pub(crate) fn has_discarded(&self, spill: &Spill) -> bool {
+        self.partly_discarded.borrow().contains(&spill.dir())
     }
 
     /// Whether the replica's missing records can only be on another drive of this node.
@@ -185,6 +206,9 @@ impl Refill {
         if (drive.is_retired() && (can_restart || discards)) || (is_moving && can_restart) {
             // The rebuild takes the rest from the strays, and skips only what they lack.
             let kept_from = strays.first.filter(|_| !can_restart).unwrap_or(i64::MAX);
+            if kept_from < lost_end {
+                self.partly_discarded.borrow_mut().insert(spill.dir());
+            }
             if !can_restart && kept_from > lost.start {
                 let end = lost_end.min(kept_from);
                 tracing::error!(

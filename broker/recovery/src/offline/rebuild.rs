@@ -278,7 +278,10 @@ impl Rebuilder {
         let (spill_start, mut corrupt_until) = (spill_start_from(&spill, end).await, None);
         if end >= spill_start {
             if let Some(lost_end) = blank_until(partition, &spill, end).await {
-                corrupt_until = self.take_lost(partition, &mut copied, lost_end).await;
+                match self.refill.has_discarded(&spill) {
+                    true => self.take_or_skip(partition, &mut copied, lost_end).await?,
+                    false => corrupt_until = self.take_lost(partition, &mut copied, lost_end).await,
+                }
             } else if let Err(error) = read_spill(&spill, &mut copied).await {
                 let spill_end = spill.summary().end_offset;
                 match self
@@ -298,13 +301,8 @@ impl Rebuilder {
             }
         } else if !self.is_only_replica(partition) {
             corrupt_until = self.take_gap(partition, &mut copied, spill_start, ahead).await?;
-        } else if !self.take_from_strays(partition, &mut copied, spill_start).await {
-            let until = self.refill.skippable_until(partition, end..spill_start).await?;
-            tracing::error!(
-                dir = %partition.dir().display(), offsets = ?(end..until),
-                "records are lost: the replicas or drives that stored them were removed"
-            );
-            copied.fill_gap(until);
+        } else {
+            self.take_or_skip(partition, &mut copied, spill_start).await?;
         }
         let (batches, aborted) = self.copier.drain(partition, &mut copied).await;
         log.append(&batches, &aborted).await?;
@@ -316,6 +314,34 @@ impl Rebuilder {
             log.append_missing(copied.end..until).await?;
         }
         yield_if_needed().await;
+        Ok(())
+    }
+
+    /// Adds the next batches of the only replica to `copied`, after the offsets that no stray has.
+    async fn take_or_skip(
+        &self,
+        partition: &Partition,
+        copied: &mut CopyBuffer,
+        offset_end: i64,
+    ) -> Result<(), CopyError> {
+        let offset = copied.end;
+        if self.take_from_strays(partition, copied, offset_end).await {
+            return Ok(());
+        }
+        let found = self.refill.batches_after_loss(partition, offset..offset_end).await?;
+        let until = found.first().map_or(offset_end, |(first, _)| first.base_offset);
+        copied.fill_gap(until);
+        if partition.log_summary().is_compacted && !found.is_empty() {
+            // Compaction leaves too many gaps to search the strays for each.
+            for (_, batch) in &found {
+                copied.take(batch, offset_end).expect("the search has verified the batches");
+            }
+        } else {
+            tracing::error!(
+                dir = %partition.dir().display(), offsets = ?(offset..until),
+                "records are lost: the replicas or drives that stored them were removed"
+            );
+        }
         Ok(())
     }
 

@@ -307,7 +307,7 @@ impl LogOpener {
 
     /// Deletes the files of partitions whose topics `image` no longer has.
     pub(crate) async fn delete_logs(&self, gone: &[Rc<Partition>], image: &Image) {
-        let reason = |partition: &Partition| disposal_of_dropped(image, partition.id);
+        let reason = |partition: &Partition| disposal_of_dropped(image, partition);
         for alike in gone.chunk_by(|one, next| reason(one) == reason(next)) {
             let logs: Vec<_> = alike.iter().map(|partition| partition.log.clone()).collect();
             if let Err(error) = self.log_store.remove_logs(&logs, reason(&alike[0])).await {
@@ -318,7 +318,7 @@ impl LogOpener {
 
     /// Closes partitions whose topics `image` no longer has, and retires their spill logs.
     pub(crate) fn close_dropped(&self, gone: &[Rc<Partition>], image: &Image) {
-        gone.iter().for_each(|it| self.spills.detach(it, disposal_of_dropped(image, it.id)));
+        gone.iter().for_each(|it| self.spills.detach(it, disposal_of_dropped(image, it)));
         self.close(gone);
     }
 

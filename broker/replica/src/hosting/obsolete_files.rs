@@ -2,10 +2,11 @@
 
 use context::{Images, ShardContext};
 use local_store::log::{LogStore, Proof, RenameReason};
-use metadata::{Image, PartitionId, TopicId};
+use metadata::{Image, TopicId};
 use runtime::Mutant;
 
 use crate::extents::queue::STARTING_BATCH_DIVISOR;
+use crate::partitions::partition::Partition;
 
 /// Tells the shard's logs which of the files that they find are obsolete.
 pub(crate) fn supply_proofs(log_store: &LogStore, shard: &ShardContext, images: &Images) {
@@ -34,22 +35,15 @@ pub fn is_deleted(image: &Image, topic: TopicId) -> bool {
     DeletedTopic::of(image, topic).is_some()
 }
 
-/// The committed metadata has taken a replica off this node since the node hosted it.
-pub struct Unassigned(());
+/// A later image no longer has the topic of a replica that this shard hosted.
+struct DroppedTopic;
 
-impl Proof for Unassigned {}
+impl Proof for DroppedTopic {}
 
-impl Unassigned {
-    /// For a partition that the node has hosted since it started. Of any other, the image may be
-    /// older than the files.
-    pub fn of(image: &Image, hosted: PartitionId) -> Option<Unassigned> {
-        let is_placed =
-            image.placement_by_id(hosted).is_some_and(|it| it.replicas.contains(&image.node));
-        (!is_placed && !image.is_adding_replica(hosted, image.node)).then_some(Unassigned(()))
+/// What becomes of the files of a hosted partition that `image` has dropped.
+pub(super) fn disposal_of_dropped(image: &Image, hosted: &Partition) -> RenameReason {
+    match image.topic_by_id(hosted.id.topic) {
+        None => RenameReason::deletion(DroppedTopic),
+        Some(_) => RenameReason::Stray,
     }
-}
-
-/// What becomes of the files of a hosted partition whose topic `image` no longer has.
-pub(super) fn disposal_of_dropped(image: &Image, hosted: PartitionId) -> RenameReason {
-    Unassigned::of(image, hosted).map_or(RenameReason::Stray, RenameReason::deletion)
 }

@@ -358,9 +358,8 @@ async fn disposal_of(partition: &Partition, may_be_ahead: bool) -> RenameReason 
         tracing::debug!(%error, "failed to check a removed replica for missing segments");
     }
     // The directory shows which marks are durable, even if the log is offline.
-    let stored = Holes::in_dir(&log.dir()).await;
-    let marked = stored.map(|it| Vec::from_iter(it.of(HoleKind::Unrepairable).map(|it| it.start)));
-    let is_marked = |base| marked.as_ref().is_ok_and(|marked| marked.contains(&base));
+    let marked = Holes::marked_in(&log.dir()).await;
+    let is_marked = |base| marked.as_ref().is_ok_and(|all| all.iter().any(|it| it.start == base));
     let has_no_mark = marked.as_ref().is_ok_and(Vec::is_empty);
     if !has_no_mark {
         // An empty segment tells the comparison where the last one ends. Without it the stray stays.

@@ -17,7 +17,7 @@ pub trait SpillObsolete {
 }
 
 /// Why the segments of an offline replica may be given up, and where they restart.
-/// [`OfflineLog::discard`](crate::OfflineLog::discard) checks the evidence itself.
+/// [`OfflineLog::discard`](crate::OfflineLog::discard) checks that deleted segments match the case.
 pub enum Discard {
     /// They hold no batch.
     Empty { restart_at: i64 },

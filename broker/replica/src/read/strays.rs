@@ -126,17 +126,17 @@ pub(super) async fn first_in_former_logs(
     find_among(node, partition.id, range, is_former_log).await
 }
 
-/// The base offset of the first batch that a read of the strays would supply within `offsets`.
+/// The first batches within `offsets` that the replica may take from any stray, perhaps with gaps.
 ///
 /// # Errors
 /// [`ReadError::Storage`] if a stray cannot be read, or an unused spill log has yet to become one.
-pub async fn first_offset_in_strays(
+pub async fn first_supplied_by_strays(
     node: &NodeContext,
     partition: &Partition,
     offsets: std::ops::Range<i64>,
-) -> Result<Option<i64>, ReadError> {
+) -> Result<FoundBatches, ReadError> {
     if Mutant::SkipIgnoresStray.is_on() {
-        return Ok(None);
+        return Ok(Vec::new());
     }
     if has_unused_spill(node, partition).await.unwrap_or(true) {
         return Err(ReadError::Storage);
@@ -160,11 +160,11 @@ pub async fn first_offset_in_strays(
         };
         offset = match found.first() {
             Some((first, _)) if first.base_offset.max(log_start) < purged => first.next_offset(),
-            Some((first, _)) => return Ok(Some(first.base_offset)),
+            Some(_) => return Ok(found),
             None => end,
         };
     }
-    Ok(None)
+    Ok(Vec::new())
 }
 
 /// Whether an online drive has a spill log of the partition other than its current one.

@@ -11,7 +11,7 @@ use std::ops::Range;
 use std::path::Path;
 
 use cluster::CHUNK_BYTES;
-use local_store::log::{HoleKind, Holes, ReadRequest};
+use local_store::log::{Holes, ReadRequest};
 use metadata::PartitionId;
 use replica::{OtherSources, ReadError};
 
@@ -22,7 +22,7 @@ pub(super) struct MarkedOffsets(Vec<Range<i64>>);
 
 impl MarkedOffsets {
     pub async fn of(dir: &Path) -> std::io::Result<MarkedOffsets> {
-        Ok(MarkedOffsets(Holes::in_dir(dir).await?.of(HoleKind::Unrepairable).rev().collect()))
+        Ok(MarkedOffsets(Holes::marked_in(dir).await?.into_iter().rev().collect()))
     }
 
     /// The lowest of them.

@@ -44,15 +44,12 @@ impl Holes {
     /// The end of a hole in a directory's last segment, which no file name gives.
     pub const UNKNOWN_END: i64 = i64::MAX;
 
-    /// The placeholders and marked segments of a directory, which need not exist.
+    /// The placeholders and marked segments of a directory.
     ///
     /// # Errors
     /// The directory cannot be listed.
     pub async fn in_dir(dir: &Path) -> io::Result<Holes> {
-        let entries = match fs::read_dir(dir).await {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => Vec::new(),
-            listed => listed?,
-        };
+        let entries = fs::read_dir(dir).await?;
         let files = |kind| {
             let parsed =
                 entries.iter().filter_map(|it| Some((file_names::parse(&it.name)?, it.len)));
@@ -72,6 +69,17 @@ impl Holes {
             }
         }
         Ok(Holes { holes, log_start_offset: 0 })
+    }
+
+    /// The offsets of the marked segments of a directory, which need not exist.
+    ///
+    /// # Errors
+    /// The directory cannot be listed.
+    pub async fn marked_in(dir: &Path) -> io::Result<Vec<Range<i64>>> {
+        match Holes::in_dir(dir).await {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Vec::new()),
+            holes => Ok(holes?.of(HoleKind::Unrepairable).collect()),
+        }
     }
 
     /// Adds the lost ranges, which are part of a partition's state and not of its log.
