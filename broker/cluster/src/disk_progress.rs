@@ -65,7 +65,7 @@ impl PendingWrites {
             self.unwritten.push_back((last.map_or(round, |(round, _)| round), sealed));
         }
         let flushed_bytes = shard.metrics.destaged_bytes.get();
-        if !backlog.is_backlogged() || disk.is_full() || flushed_bytes != self.flushed.1 {
+        if !backlog.is_backlogged() || disk.is_stalled() || flushed_bytes != self.flushed.1 {
             self.flushed = (round, flushed_bytes);
         }
         let wal_round = self.unwritten.front().map_or(round, |(round, _)| *round);

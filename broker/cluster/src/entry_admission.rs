@@ -1,7 +1,8 @@
 //! Which entries a follower accepts while it is short of disk space or has a large flush backlog.
 //!
-//! Lives on: every shard. The follower drops entries that carry produced batches; the leader sends
-//! them again. It accepts everything else whatever its size: offset commits and log start offsets.
+//! Lives on: every shard. The follower drops entries that carry produced batches for a drive whose
+//! space is scarce, or for any drive during a backlog; the leader sends them again. It accepts
+//! everything else whatever its size: offset commits and log start offsets.
 //!
 //! A Raft log has no gaps, so one dropped entry blocks all later ones, including the first entry of
 //! a new leader. A follower that is short of space therefore also accepts produced batches when the
@@ -12,9 +13,10 @@ use std::rc::Rc;
 
 use bytes::Bytes;
 use context::Images;
-use metadata::{METADATA_GROUP, NodeId, RaftGroupId, TopicId};
+use context::drives::Space;
+use metadata::{METADATA_GROUP, NodeId, PartitionId, RaftGroupId};
 use raft_group::{EntryKind, Message, kind_of};
-use replica::{Backlog, DiskReport, DiskState, Item, ItemKind, entry, stub_bytes};
+use replica::{Backlog, DiskState, Item, ItemKind, entry, stub_bytes};
 use runtime::Mutant;
 
 /// Entries up to this size are accepted unread, except stubs, which count as their blank batches.
@@ -31,14 +33,14 @@ struct Allowance {
 impl Allowance {
     const NONE: Allowance = Allowance { from_index: u64::MAX, bytes: 0 };
 
+    /// Charges an entry that has a batch for a partition that `is_limited`.
     fn admit(
         &mut self,
         index: u64,
         payload: &Bytes,
-        is_internal: impl Fn(TopicId) -> bool,
+        is_limited: impl Fn(PartitionId) -> bool,
     ) -> bool {
-        let is_produced =
-            |item: Item| item.kind == ItemKind::Batch && !is_internal(item.partition.topic);
+        let is_produced = |item: Item| item.kind == ItemKind::Batch && is_limited(item.partition);
         if Mutant::FullDiskDropsCommits.is_on() {
             return payload.len() <= SMALL_BYTES_MAX;
         }
@@ -80,17 +82,25 @@ impl EntryAdmission {
         if message.entries.is_empty() || group == METADATA_GROUP {
             return;
         }
-        let mut allowance = match self.disk.lacks_space() {
-            true => self.allowance(group, message.commit),
-            false if self.backlog.is_far_backlogged() => Allowance::NONE,
-            false => return,
+        let is_backlogged = self.backlog.is_far_backlogged();
+        if !is_backlogged && !self.disk.has_shortage() {
+            return;
+        }
+        // A backlog that waits for space does not shrink, so the group cannot wait for it.
+        let mut allowance = match is_backlogged && !self.disk.is_stalled() {
+            true => Allowance::NONE,
+            false => self.allowance(group, message.commit),
         };
         let image = self.images.current();
-        let is_internal = |topic| image.topic_by_id(topic).is_some_and(|topic| topic.internal);
+        let is_limited = |id: PartitionId| {
+            (is_backlogged || self.disk.space_of(id) == Space::Scarce)
+                && !image.topic_by_id(id.topic).is_some_and(|topic| topic.internal)
+        };
         let entries = message.entries.iter();
         let admitted = entries.take_while(|entry| match kind_of(entry) == Some(EntryKind::Stub) {
+            true if !is_backlogged && self.disk.space_of_group(group) < Space::Scarce => true,
             true => allowance.charge(entry.index, stub_bytes(&entry.data).unwrap_or(0)),
-            false => allowance.admit(entry.index, &entry.data, is_internal),
+            false => allowance.admit(entry.index, &entry.data, is_limited),
         });
         message.entries.truncate(admitted.count());
     }
@@ -100,7 +110,7 @@ impl EntryAdmission {
         let Some(view) = image.groups.get(&group) else { return Allowance::NONE };
         let majority = view.voters.len() / 2 + 1;
         let is_live_peer = |node: &&NodeId| **node != image.node && image.is_live(**node);
-        let has_space = |node: &&NodeId| self.disk.report_of(**node) != Some(DiskReport::Full);
+        let has_space = |node: &&NodeId| !self.disk.is_full_on(**node, group);
         if view.voters.iter().filter(is_live_peer).filter(has_space).count() >= majority {
             return Allowance::NONE;
         }
@@ -114,7 +124,7 @@ impl EntryAdmission {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use metadata::PartitionId;
+    use metadata::TopicId;
 
     const INTERNAL: TopicId = TopicId([1; 16]);
     const USERS: TopicId = TopicId([2; 16]);
@@ -128,7 +138,7 @@ mod tests {
     }
 
     fn admits(allowance: &mut Allowance, index: u64, payload: &[u8]) -> bool {
-        allowance.admit(index, &Bytes::copy_from_slice(payload), |topic| topic == INTERNAL)
+        allowance.admit(index, &Bytes::copy_from_slice(payload), |id| id.topic != INTERNAL)
     }
 
     #[test]

@@ -89,6 +89,11 @@ fn every_body_keeps_its_bytes() {
          is_whole: true }), Unusable, Unknown]",
     );
     check::<crate::disk_progress::ReportDiskLag>(b"\x07", "ReportDiskLag(7)");
+    check::<replica::SpaceReport>(
+        b"\x00\x03\x05\x00\x06\x01\x01TTTTTTTTTTTTTTTT\x02\x07\x02",
+        "SpaceReport { best_drive: Free, groups: {5: NearlyFull, \
+         6: Full({PartitionId { topic: ID, index: 1 }}), 7: WhollyFull} }",
+    );
     check::<[DiskReport; 3]>(b"\x00\x01\x02", "[Free, NearlyFull, Full]");
     check::<Vec<(PartitionId, u64)>>(
         b"\x01TTTTTTTTTTTTTTTT\x02\x07",
@@ -108,7 +113,8 @@ fn messages_and_calls_keep_their_numbers() {
          21=SealPartitions 22=CompleteCopies 23=DescribePartition \
          24=SurveyReplicas 25=SalvageReplicas 26=SettleTransactions 27=SurveyStore \
          30=TransferLeadership 31=Quorum 32=ChangeVoters \
-         33=SurveyMetadata 34=SalvageMetadata 35=GiveUp 36=RebuildQuorum 45=DiskReport 46=DiskLag \
+         33=SurveyMetadata 34=SalvageMetadata 35=GiveUp 36=RebuildQuorum \
+         44=SpaceReport 45=DiskReport 46=DiskLag \
          50=OfflineReplicas 51=CheckpointedEnds 53=LostRanges 54=SurveyRun \
          90=FormatSupport 100=VerifyPartitions 101=WriteMarkers 102=WriteMarkersFrom \
          103=ListOpenTransactions 104=TraceMarkers 105=SurveyCoordinators 106=ReadHistories \

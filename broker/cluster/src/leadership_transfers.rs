@@ -12,6 +12,7 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::Duration;
 
+use context::drives::Space;
 use context::{Images, Router, ShardContext, Sharded};
 use metadata::{
     Image, LeaderAnnouncement, METADATA_GROUP, NodeId, RaftGroupId, node_of, replica_of,
@@ -127,14 +128,11 @@ impl LeadershipTransfers {
 
     /// Replaces the leaders that cannot serve clients; once per round.
     pub(crate) fn replace_unfit_leaders(self: &Rc<Self>, image: &Image, statuses: &[GroupStatus]) {
-        let (rounds_full, may) =
-            (self.rounds_full.get(), |it: &GroupStatus, to| self.may_store(it, to));
-        if !self.disk.is_full() {
-            self.rounds_full.set(0);
-        } else if rounds_full % ROUNDS_FULL != 0
-            || self.transfer_led_groups(image, statuses, may) > 0
-        {
-            self.rounds_full.set(rounds_full + 1);
+        let has_shortage = self.disk.has_shortage();
+        let rounds = self.rounds_full.get();
+        self.rounds_full.set(if has_shortage { rounds + 1 } else { 0 });
+        if has_shortage && rounds.is_multiple_of(ROUNDS_FULL) {
+            self.transfer_led_groups(image, statuses, |it, to| self.relieves_full_drive(it, to));
         }
         self.replace_fenced_leaders(image, statuses);
         // A group that waits for metadata here serves no clients, even if Raft is healthy.
@@ -166,10 +164,21 @@ impl LeadershipTransfers {
         }
     }
 
+    /// Whether a group on a full drive should move to `to`. A transfer that cannot complete would
+    /// pause the group's partitions on the other drives too.
+    fn relieves_full_drive(&self, status: &GroupStatus, to: ReplicaId) -> bool {
+        let group = status.raft_group;
+        self.may_store(status, to)
+            && self.rounds_lagging(group, status.term.0, to) < ROUNDS_LAGGING
+            && self.raft.progress(group).is_some_and(|progress| progress.responds(to))
+            && self.disk.space_of_group(group) >= Space::Full
+    }
+
     /// Whether this is a data group, and `transferee` has the disk space to lead it.
     fn may_store(&self, status: &GroupStatus, transferee: ReplicaId) -> bool {
         status.raft_group != METADATA_GROUP
-            && node_of(transferee).is_some_and(|node| self.disk.has_space_to_lead(node))
+            && node_of(transferee)
+                .is_some_and(|node| self.disk.has_space_to_lead(node, status.raft_group))
     }
 
     /// Gives groups back to their preferred leaders, once those have been in sync for a while.
@@ -206,7 +215,7 @@ impl LeadershipTransfers {
             && self.rounds_lagging(group, announced.term, replica_of(node)) < ROUNDS_LAGGING
             && image.offline.count(group, node) <= image.offline.count(group, image.node)
             && image.is_live(node)
-            && self.disk.has_space_to_lead(node)
+            && self.disk.has_space_to_lead(node, group)
     }
 
     /// Passes the nodes' numbers of cuts to every shard.

@@ -82,7 +82,9 @@ methods! {
     GiveUp = 35,
     /// Makes a node the only voter of the metadata group.
     RebuildQuorum = 36,
-    /// A node whose disk is full, or no longer is, sends its report and gets the receiver's.
+    /// A node with a drive that is full, or no longer is, sends its report and gets the receiver's.
+    SpaceReport = 44,
+    /// Like `SpaceReport`, with one state for the whole node; for releases before 0.5.
     DiskReport = 45,
     /// A node whose disk is slow sends its lag and gets the receiver's.
     DiskLag = 46,

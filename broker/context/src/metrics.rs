@@ -367,7 +367,7 @@ shard_metrics! {
         disk_available_bytes,
         /// 1 while the node has withdrawn from the cluster because its writes do not complete.
         disk_stalled,
-        /// 1 while produce is rejected because the disk is nearly full.
+        /// 1 while produce is rejected because a drive is nearly full.
         disk_full ;
     latencies:
         /// Time from parsing a produce request until its response is ready.

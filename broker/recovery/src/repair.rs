@@ -17,8 +17,8 @@ use context::ShardContext;
 use local_store::log::{HoleKind, ReadRequest, RepairChunk};
 use metadata::PartitionId;
 use replica::{
-    Checkpointer, DiskState, Membership, Obsolete, OnlineLog, Partition, PartitionReader,
-    Partitions, ReplicaObserver, SegmentErrors,
+    Checkpointer, Membership, Obsolete, OnlineLog, Partition, PartitionReader, Partitions,
+    ReplicaObserver, SegmentErrors,
 };
 use runtime::Mutant;
 use runtime::sync::Notify;
@@ -58,7 +58,6 @@ pub(crate) struct Repairer {
     partitions: Partitions,
     membership: Membership,
     reader: Rc<PartitionReader>,
-    disk: Rc<DiskState>,
     segment_errors: Rc<SegmentErrors>,
     checkpointer: Rc<Checkpointer>,
     peers: Rc<Peers>,
@@ -76,7 +75,6 @@ impl Repairer {
             partitions: replicas.partitions.clone(),
             membership: replicas.membership.clone(),
             reader: replicas.reader.clone(),
-            disk: replicas.disk.clone(),
             segment_errors: replicas.segment_errors.clone(),
             checkpointer: replicas.checkpointer.clone(),
             peers: cluster.peers.clone(),
@@ -275,7 +273,7 @@ impl Repairer {
         pipeline: &mut Option<Pipeline>,
     ) -> Result<RepairChunk, CopyError> {
         let partition = log.partition();
-        if self.disk.is_full() {
+        if partition.drive().is_full() {
             return Err(CopyError::NoSpace);
         }
         let epoch = partition.state().epochs().epoch_of(offsets.start).unwrap_or(0);

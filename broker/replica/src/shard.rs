@@ -221,9 +221,9 @@ impl ReplicaShard {
         let lookups = Rc::new(part! { OffsetLookup:
             images, partitions, membership, raft, segment_errors, cold_reader
         });
-        let disk = DiskState::new(&shard, &images, &wal, &observers);
+        let disk = DiskState::new(&shard, &images, &partitions, &wal, &backlog, &observers);
         let extent_queues = Rc::new(part! { ExtentQueues:
-            shard, images, partitions, raft, disk; state: extents
+            shard, images, partitions, raft; state: extents
         });
         let flusher = Rc::new(part! { Flusher:
             shard, tail, log_store, maintenance, backlog, spills, extent_queues;

@@ -5,7 +5,8 @@
 //! may take the reserve. It cannot take the ballast.
 //!
 //! The ballast grows with the bytes that the node has written, so a node that writes little has
-//! none. It is released only for a deletion: a flush alone would use it up and free nothing.
+//! none. A flush would use it up and free nothing, so it is released for a flush only while another
+//! drive has space: the replicas there need the shard's checkpoints, and so does a relocation.
 //!
 //! Lives on: shard 0, in one task.
 
@@ -19,7 +20,6 @@ use std::sync::Arc;
 use context::drives::Drive;
 use context::{Router, ShardContext, Sharded, data_dir};
 use metadata::{METADATA_SHARD, TopicId};
-use replica::DiskState;
 use runtime::fs::{self, File, OpenOptions};
 use runtime::sync::Notify;
 
@@ -31,7 +31,6 @@ const WRITTEN_BYTES_MIN: u64 = 1 << 20;
 /// Allocates and releases the ballast files.
 pub(crate) struct Ballast {
     pub shard: ShardContext,
-    pub disk: Rc<DiskState>,
     /// The bytes that this process has allocated, by the id of the drive.
     pub allocated: RefCell<BTreeMap<TopicId, u64>>,
     pub wake: Notify,
@@ -40,7 +39,7 @@ pub(crate) struct Ballast {
 impl Ballast {
     /// Starts to grow the files that are too small; on shard 0.
     pub fn grow_if_due(&self) {
-        if !self.disk.is_full() && !self.drives_with_less(self.wanted_bytes()).is_empty() {
+        if !self.drives_with_less(self.wanted_bytes()).is_empty() {
             self.wake.notify_one();
         }
     }
@@ -65,14 +64,14 @@ impl Ballast {
 
     async fn release_files(&self) -> bool {
         let (mut drives, mut has_freed) = (self.shard.node.drives.online(), false);
-        drives.retain(|drive| drive.is_full() || self.disk.is_scarce());
+        drives.retain(|drive| drive.is_full());
         for drive in drives {
             let (emptied, dir) = (empty(&drive).await, drive.path.display());
             self.allocated.borrow_mut().remove(&drive.id);
             match emptied {
                 Ok(0) => {}
                 Ok(bytes) => {
-                    tracing::info!(%dir, bytes, "released the ballast file to delete records");
+                    tracing::info!(%dir, bytes, "released the ballast file");
                     has_freed = true;
                 }
                 Err(error) if error.kind() == io::ErrorKind::NotFound => {}
@@ -98,7 +97,7 @@ impl Ballast {
 
     fn drives_with_less(&self, bytes: u64) -> Vec<Arc<Drive>> {
         let (mut drives, allocated) = (self.shard.node.drives.online(), self.allocated.borrow());
-        drives.retain(|drive| allocated.get(&drive.id).copied().unwrap_or(0) < bytes);
+        drives.retain(|it| !it.is_full() && allocated.get(&it.id).copied().unwrap_or(0) < bytes);
         drives
     }
 

@@ -1,26 +1,29 @@
-//! Watches the free space of the data volume and switches the node between three states.
+//! Watches the free space of each drive, and switches the drive between three states.
 //!
-//! | state | free space | effect |
+//! | state | free space | effect on the drive's replicas |
 //! |---|---|---|
-//! | normal | at least the reserve | |
-//! | full | below the reserve | produce gets a retriable error; deleted files are removed at once |
+//! | ample | at least the reserve | |
+//! | full | below the reserve | produce gets a retriable error; leadership moves to other nodes |
 //! | scarce | below a quarter of it | followers also drop produced batches |
 //!
-//! Batches that still wait to be flushed to segments count as used space. A write that fails with
-//! ENOSPC makes the disk scarce at once: another program may take the reserve between two checks.
+//! Batches that still wait to be flushed to a drive count as its used space. A write that fails
+//! with ENOSPC makes its drive scarce at once: another program may take the reserve at any time.
+//! While any drive is full, deleted files are removed at once.
 //! See `broker/cluster/src/entry_admission.rs` for followers.
 //!
-//! Lives on: shard 0, which sets the [`DiskState`] of every shard. It checks once a second, and
-//! whenever a shard has written a part of the reserve. Kafka has no counterpart: its broker exits
-//! on a full disk.
+//! Lives on: shard 0, which alone sets a drive's [`Space`]. It checks once a second, and whenever
+//! a shard has written a part of the reserve. Kafka has no counterpart: its broker exits on a full
+//! disk.
 
-use std::cell::Cell;
+use std::cell::RefCell;
+use std::collections::BTreeSet;
 use std::rc::Rc;
-use std::time::Duration;
+use std::sync::Arc;
 
-use context::{LogRateLimiter, Router, ShardContext, Sharded};
+use context::drives::{Drive, Space};
+use context::{Router, ShardContext, Sharded};
 use local_store::log::LogStore;
-use metadata::METADATA_SHARD;
+use metadata::{METADATA_SHARD, TopicId};
 use replica::{Backlog, DiskState, Membership, ReplicaObserver};
 use runtime::sync::Notify;
 use runtime::task::Class;
@@ -28,22 +31,14 @@ use runtime::time::{self, Instant};
 
 use crate::ballast::Ballast;
 use crate::disk_reports::DiskReports;
-use crate::free_space::{available_bytes, is_below};
+use crate::free_space::{FreeSpace, SpaceGauge};
 use crate::retention::Retention;
-
-/// Space is scarce below this fraction of the reserve.
-const SCARCE_SHARE: u64 = 4;
-/// With less, the next checkpoint may not fit.
-const SCARCE_BYTES_MIN: u64 = 1 << 20;
-/// How often a shard looks for full drives, and how often retention runs while there is one.
-const DRIVE_POLL_INTERVAL: Duration = Duration::from_millis(250);
-const FULL_DRIVE_RETENTION_INTERVAL: Duration = Duration::from_secs(5);
 
 /// What the shards have told the monitor; on shard 0.
 #[derive(Default)]
 pub(crate) struct Signals {
-    /// A write has failed with ENOSPC since the last periodic check.
-    write_failed: Cell<bool>,
+    /// The drives on which a write has failed with ENOSPC since the last periodic check.
+    write_failed: RefCell<BTreeSet<TopicId>>,
     check_requested: Notify,
 }
 
@@ -55,6 +50,7 @@ pub struct DiskMonitor {
     pub(crate) log_store: Rc<LogStore>,
     pub(crate) backlog: Rc<Backlog>,
     pub(crate) retention: Rc<Retention>,
+    pub(crate) gauge: Rc<SpaceGauge>,
     pub(crate) reports: Rc<DiskReports>,
     pub(crate) ballast: Rc<Ballast>,
     pub(crate) signals: Signals,
@@ -71,139 +67,126 @@ impl DiskMonitor {
     }
 
     async fn run_monitor_loop(self: Rc<Self>) {
+        let drives = &self.shard.node.drives;
         loop {
-            let was_full = self.disk.is_full();
-            self.check(self.signals.write_failed.take()).await;
-            self.report_to_health();
-            if was_full || self.disk.is_full() {
+            let was_any_full = drives.is_any_full();
+            self.check().await;
+            if was_any_full || drives.is_any_full() {
                 self.reports.exchange_soon();
             }
             let began = Instant::now();
             while let Some(left) = DiskState::CHECK_INTERVAL.checked_sub(began.elapsed())
                 && time::timeout(left, self.signals.check_requested.notified()).await.is_ok()
             {
-                if let Some(available) = available_bytes(&self.shard).await {
-                    self.worsen(available);
-                    self.report_to_health();
-                }
+                self.apply(&self.gauge.measure().await, |_| false);
             }
         }
     }
 
-    fn report_to_health(&self) {
-        let node = &self.shard.node;
-        let is_full = self.disk.is_full() || node.drives.online().iter().any(|it| it.is_full());
-        let message = is_full.then(|| "a drive has less free space than its reserve".to_owned());
-        node.problems.set(cluster::FULL_DISKS, &node.node_id().0.to_string(), message);
-    }
-
-    /// Whether the disk is full, and whether space is scarce.
-    fn state_at(&self, available: u64) -> (bool, bool) {
-        let reserve = self.shard.data.space.reserve_bytes;
-        let scarce_below = (reserve / SCARCE_SHARE).max(SCARCE_BYTES_MIN);
-        let full = is_below(self.disk.is_full(), available, reserve);
-        (full, is_below(self.disk.is_scarce(), available, scarce_below))
-    }
-
     /// The periodic check, and the only one that ends a state.
-    async fn check(self: &Rc<Self>, write_failed: bool) {
-        let Some(available) = available_bytes(&self.shard).await else { return };
-        self.worsen(available);
-        if write_failed || self.signals.write_failed.get() {
-            return;
+    async fn check(self: &Rc<Self>) {
+        let failed = &self.signals.write_failed;
+        let failed_before = failed.take();
+        let measured = self.gauge.measure().await;
+        for drive in self.shard.node.drives.listed().iter().filter(|drive| !drive.is_online()) {
+            self.set_space(drive, Space::Ample);
         }
-        let (full, scarce) = self.state_at(available);
-        if self.disk.is_full() && !full {
-            let dir = self.shard.node.config.data_dir.display();
-            tracing::warn!("{dir} has space again: produce is accepted");
-        }
-        self.set_state(full, scarce);
+        let has_failed = |id| failed_before.contains(&id) || failed.borrow().contains(&id);
+        self.apply(&measured, |drive| !has_failed(drive.id));
     }
 
-    /// Enters the states that `available` calls for, and leaves none.
-    fn worsen(self: &Rc<Self>, available: u64) {
-        let (was_full, was_scarce) = (self.disk.is_full(), self.disk.is_scarce());
-        let (full, scarce) = self.state_at(available);
-        if full && !was_full {
-            tracing::error!(
-                "{} has {available} bytes free, less than the reserve of {} (millrace.disk.reserve.bytes): produce is \
-                 rejected until data is deleted or the volume grows",
-                self.shard.node.config.data_dir.display(),
-                self.shard.data.space.reserve_bytes
-            );
+    /// Enters the states that `measured` calls for. Leaves a state only if the drive `may_recover`.
+    fn apply(self: &Rc<Self>, measured: &[FreeSpace], may_recover: impl Fn(&Drive) -> bool) {
+        let reserve = self.shard.data.space.reserve_bytes;
+        for free @ FreeSpace { drive, bytes } in measured {
+            let floor = if may_recover(drive) { Space::Ample } else { drive.space() };
+            let (space, dir) = (free.space(reserve).max(floor), drive.path.display());
+            match (drive.is_full(), space >= Space::Full) {
+                (false, true) => tracing::error!(
+                    "{dir} has {bytes} bytes free, less than the reserve of {reserve} \
+                     (millrace.disk.reserve.bytes): produce is rejected until data is deleted or \
+                     moved, or the volume grows"
+                ),
+                (true, false) => tracing::warn!("{dir} has space again: produce is accepted"),
+                (false, false) | (true, true) => {}
+            }
+            self.set_space(drive, space);
         }
-        self.set_state(full || was_full, scarce || was_scarce);
+        self.report_to_health();
         self.ballast.grow_if_due();
     }
 
-    /// On shard 0, which alone sets the metric: the node's metrics are sums over its shards.
-    fn set_state(self: &Rc<Self>, full: bool, scarce: bool) {
-        let (was_full, was_scarce) = (self.disk.is_full(), self.disk.is_scarce());
-        if (full, scarce) == (was_full, was_scarce) {
+    /// On shard 0, which alone sets the metrics: the node's metrics are sums over its shards.
+    fn report_to_health(&self) {
+        let node = &self.shard.node;
+        let full = node.drives.online().into_iter().filter(|drive| drive.is_full());
+        let dirs: Vec<String> = full.map(|drive| drive.path.display().to_string()).collect();
+        self.shard.metrics.disk_full.set(u64::from(!dirs.is_empty()));
+        self.shard.metrics.log_dirs_full.set(dirs.len() as u64);
+        let message = (!dirs.is_empty()).then(|| {
+            format!("drives with less free space than their reserve: {}", dirs.join(", "))
+        });
+        node.problems.set(cluster::FULL_DISKS, &node.node_id().0.to_string(), message);
+    }
+
+    fn set_space(self: &Rc<Self>, drive: &Drive, space: Space) {
+        let (drives, before) = (&self.shard.node.drives, drive.space());
+        if space == before {
             return;
         }
-        if scarce != was_scarce && self.membership.is_member() {
-            let verb = if scarce { "stop" } else { "resume" };
+        drives.set_space(drive, space);
+        if [before, space].contains(&Space::Scarce)
+            && drive.is_online()
+            && self.membership.is_member()
+        {
+            let verb = if drive.is_scarce() { "stop" } else { "resume" };
             tracing::info!(
-                "free space changed: followers on this node {verb} replicating produced batches"
+                dir = %drive.path.display(),
+                "free space changed: followers on this drive {verb} replicating produced batches"
             );
         }
-        self.shard.metrics.disk_full.set(u64::from(full));
+        let is_any_full = drives.is_any_full();
         for to in self.shards() {
             self.send_to(to, move |there| {
-                there.disk.set(full, scarce);
-                there.log_store.remove_files_at_once(full);
-                if full {
+                there.log_store.remove_files_at_once(is_any_full);
+                if space >= Space::Full {
                     there.backlog.wake_flush_waiters();
                     there.retention.check_now();
                 }
             });
         }
-        if full && !was_full {
+        if before == Space::Ample {
             self.reports.exchange_soon();
         }
     }
 
-    /// Frees space sooner while any drive is full; on every shard.
-    async fn run_full_drives_loop(self: Rc<Self>) {
-        let (mut was_any_full, checks) = (false, LogRateLimiter::default());
-        loop {
-            let is_any_full = self.shard.node.drives.online().iter().any(|drive| drive.is_full());
-            if is_any_full || was_any_full {
-                self.log_store.remove_files_at_once(is_any_full || self.disk.is_full());
+    /// Makes `drives` scarce until a check interval passes without another failed write.
+    fn note_failed_write(self: &Rc<Self>, drives: &[Arc<Drive>], blocks_flush: bool) {
+        for drive in drives {
+            self.signals.write_failed.borrow_mut().insert(drive.id);
+            if !drive.is_full() {
+                tracing::error!(
+                    "a write to {} found no space: produce is rejected until data is deleted or the volume grows",
+                    drive.path.display()
+                );
             }
-            if is_any_full && checks.is_due(FULL_DRIVE_RETENTION_INTERVAL) {
-                self.retention.check_now();
-            }
-            was_any_full = is_any_full;
-            time::sleep(DRIVE_POLL_INTERVAL).await;
+            self.set_space(drive, Space::Scarce);
+        }
+        self.report_to_health();
+        if blocks_flush && self.shard.node.drives.online().iter().any(|drive| !drive.is_full()) {
+            self.ballast.spawn(Class::Latency, async |it: Rc<Ballast>| _ = it.release().await);
         }
     }
 }
 
 impl ReplicaObserver for DiskMonitor {
-    fn hosting_started(self: Rc<Self>) {
-        if self.shard.node.drives.is_several() {
-            self.spawn(Class::Latency, DiskMonitor::run_full_drives_loop);
-        }
-    }
-
     fn space_consumed(self: Rc<Self>) {
         self.send_to(METADATA_SHARD, |there| there.signals.check_requested.notify_one());
     }
 
-    /// Rejects produce until a check interval passes without another such write.
-    fn write_found_no_space(self: Rc<Self>) {
-        self.send_to(METADATA_SHARD, |there| {
-            there.signals.write_failed.set(true);
-            if !there.disk.is_full() {
-                tracing::error!(
-                    "a write to {} found no space: produce is rejected until data is deleted or the volume grows",
-                    there.shard.node.config.data_dir.display()
-                );
-            }
-            there.set_state(true, true);
-        });
+    fn write_found_no_space(self: Rc<Self>, drives: &[Arc<Drive>]) {
+        let (drives, blocks_flush) = (drives.to_vec(), self.disk.is_flush_blocked());
+        self.send_to(METADATA_SHARD, move |there| there.note_failed_write(&drives, blocks_flush));
     }
 }
 

@@ -1,63 +1,107 @@
-//! Measures the free space of the data volume, or of each drive; on shard 0.
-//!
-//! A drive below the reserve rejects produce for its own partitions. The states of the whole node
-//! (`disk_monitor.rs`) follow the drive with the most space.
+//! Measures the free space of each drive, and says which state that calls for; on shard 0.
 
-use context::ShardContext;
+use std::collections::BTreeMap;
+use std::rc::Rc;
+use std::sync::Arc;
+
+use context::drives::{Drive, Space};
+use context::{Router, ShardContext, Sharded};
+use futures_util::future::join_all;
+use metadata::TopicId;
+use replica::{DiskReport, DiskState};
 use runtime::fs;
 
+/// Space is scarce below this fraction of the reserve.
+const SCARCE_SHARE: u64 = 4;
+/// With less, the next checkpoint may not fit.
+const SCARCE_BYTES_MIN: u64 = 1 << 20;
 /// Free space must exceed a threshold by this fraction of it before the state is left.
 const HYSTERESIS_SHARE: u64 = 8;
 
+/// Measures the drives.
+pub(crate) struct SpaceGauge {
+    pub shard: ShardContext,
+    pub disk: Rc<DiskState>,
+}
+
+impl SpaceGauge {
+    /// Measures the drives that work. One that does not respond is left out: it is about to be
+    /// failed.
+    pub async fn measure(self: &Rc<Self>) -> Vec<FreeSpace> {
+        let shards = self.shard.node.metrics.shards.iter();
+        let unflushed: u64 = shards.map(|metrics| metrics.undestaged_bytes.get()).sum();
+        let mut measured = Vec::new();
+        for drive in self.shard.node.drives.online() {
+            match fs::disk_space(&drive.path).await {
+                Ok(space) => measured.push(FreeSpace { drive, bytes: space.available }),
+                Err(error) => {
+                    tracing::warn!(dir = %drive.path.display(), %error, "failed to read the free space of a drive");
+                }
+            }
+        }
+        let Some(least) = measured.iter().map(|it| it.bytes).min() else { return measured };
+        self.shard.metrics.disk_available_bytes.set(least);
+        // Finding each drive's share visits every partition, so it is done only where it matters.
+        let reserve = self.shard.data.space.reserve_bytes;
+        let may_be_short = is_below(true, least.saturating_sub(unflushed), reserve);
+        let shares = match measured.len() > 1 && unflushed > 0 && may_be_short {
+            true => Some(self.unflushed_by_shard().await),
+            false => None,
+        };
+        for FreeSpace { drive, bytes } in &mut measured {
+            let own =
+                shares.as_ref().map(|all| all.iter().filter_map(|it| it.get(&drive.id)).sum());
+            *bytes = bytes.saturating_sub(own.unwrap_or(unflushed));
+        }
+        measured
+    }
+
+    async fn unflushed_by_shard(self: &Rc<Self>) -> Vec<BTreeMap<TopicId, u64>> {
+        let ask = |to| self.on(to, |there| async move { there.disk.unflushed_bytes() });
+        join_all(self.shards().map(ask)).await
+    }
+}
+
+impl Sharded for SpaceGauge {
+    fn router(&self) -> &Router {
+        &self.shard.router
+    }
+}
+
+/// The free space of one drive.
+pub(crate) struct FreeSpace {
+    pub drive: Arc<Drive>,
+    /// The bytes that will be left once the committed batches are flushed.
+    pub bytes: u64,
+}
+
+impl FreeSpace {
+    /// The state that these bytes call for.
+    pub fn space(&self, reserve: u64) -> Space {
+        let scarce_below = (reserve / SCARCE_SHARE).max(SCARCE_BYTES_MIN);
+        if is_below(self.drive.is_scarce(), self.bytes, scarce_below) {
+            Space::Scarce
+        } else if is_below(self.drive.is_full(), self.bytes, reserve) {
+            Space::Full
+        } else {
+            Space::Ample
+        }
+    }
+
+    /// What other nodes are told about the drive.
+    pub fn report(&self, reserve: u64) -> DiskReport {
+        match self.drive.is_full() {
+            true => DiskReport::Full,
+            false if is_below(true, self.bytes, reserve) => DiskReport::NearlyFull,
+            false => DiskReport::Free,
+        }
+    }
+}
+
 /// Whether `available` is below `threshold`; a state that holds is left only clearly above it.
-pub(crate) fn is_below(was_below: bool, available: u64, threshold: u64) -> bool {
+fn is_below(was_below: bool, available: u64, threshold: u64) -> bool {
     let margin = if was_below { threshold / HYSTERESIS_SHARE } else { 0 };
     available < threshold.saturating_add(margin)
-}
-
-/// Free bytes of the volume that flushing the committed batches will leave.
-pub(crate) async fn available_bytes(shard: &ShardContext) -> Option<u64> {
-    let shards = shard.node.metrics.shards.iter();
-    let unflushed: u64 = shards.map(|metrics| metrics.undestaged_bytes.get()).sum();
-    if shard.node.drives.is_several() {
-        return measure_drives(shard, unflushed).await;
-    }
-    match fs::disk_space(&shard.node.config.data_dir).await {
-        Ok(space) => {
-            shard.metrics.disk_available_bytes.set(space.available);
-            Some(space.available.saturating_sub(unflushed))
-        }
-        Err(error) => {
-            tracing::warn!(%error, "failed to read the free space of the data directory");
-            None
-        }
-    }
-}
-
-/// Measures all drives, each less the `unflushed` bytes, and returns the most.
-async fn measure_drives(shard: &ShardContext, unflushed: u64) -> Option<u64> {
-    let reserve = shard.data.space.reserve_bytes;
-    let (mut spaces, mut full_drives) = (Vec::new(), 0);
-    for drive in shard.node.drives.online() {
-        // A drive that does not respond is about to be failed.
-        let Ok(space) = fs::disk_space(&drive.path).await else { continue };
-        let available = space.available.saturating_sub(unflushed);
-        let is_full = is_below(drive.is_full(), available, reserve);
-        let dir = drive.path.display();
-        match (drive.set_full(is_full), is_full) {
-            (false, true) => tracing::error!(
-                "{dir} has {available} bytes free, less than the reserve of {reserve}: produce to \
-                 its partitions is rejected until data is deleted or moved to another directory"
-            ),
-            (true, false) => tracing::warn!("{dir} has space again: produce is accepted"),
-            _ => {}
-        }
-        full_drives += u64::from(is_full);
-        spaces.push(space.available);
-    }
-    shard.metrics.log_dirs_full.set(full_drives);
-    shard.metrics.disk_available_bytes.set(*spaces.iter().min()?);
-    spaces.iter().max().map(|most| most.saturating_sub(unflushed))
 }
 
 #[cfg(test)]

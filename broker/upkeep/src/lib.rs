@@ -1,8 +1,8 @@
 //! Keeps a node's logs within their limits and valid: retention, compaction, scrubbing, disk space
 //! and stray directories.
 //!
-//! The data path does not know this crate. It reads the `replica::DiskState` that the disk monitor
-//! sets, and publishes the events that the parts here observe. [`Upkeep`] lists the parts.
+//! The data path does not know this crate. It reads the space that the disk monitor sets for each
+//! drive, and publishes the events that the parts here observe. [`Upkeep`] lists the parts.
 #![forbid(unsafe_code)]
 
 mod ballast;

@@ -13,6 +13,7 @@ use crate::compaction::Compactor;
 use crate::compaction_peers::CompactionPeers;
 use crate::disk_monitor::DiskMonitor;
 use crate::disk_reports::DiskReports;
+use crate::free_space::SpaceGauge;
 use crate::log_start_peers::LogStartPeers;
 use crate::retention::Retention;
 use crate::scrubber::Scrubber;
@@ -44,7 +45,7 @@ impl Upkeep {
         let (peers, router) = (&cluster.peers, &shard.router);
         let log_start_peers = LogStartPeers::new(images, partitions, peers);
         let ballast = router.register(part!(Ballast:
-            shard, disk; allocated: Default::default(), wake: Default::default()));
+            shard; allocated: Default::default(), wake: Default::default()));
         let retention = Rc::new(part!(Retention:
             shard, images, partitions, wal, log_store, maintenance, backlog, disk, observers,
             checkpointer, log_start, producers, segment_errors, log_start_peers, ballast,
@@ -57,9 +58,10 @@ impl Upkeep {
             segment_errors, compaction_peers, buffer));
         let scrubber =
             Scrubber::new(shard, partitions, membership, backlog, observers, checkpointer);
-        let reports = router.register(part!(DiskReports: shard, images, disk, peers));
+        let gauge = router.register(part!(SpaceGauge: shard, disk));
+        let reports = router.register(part!(DiskReports: shard, images, disk, gauge, peers));
         let disk_monitor = router.register(part!(DiskMonitor:
-            shard, membership, disk, log_store, backlog, retention, reports, ballast;
+            shard, membership, disk, log_store, backlog, retention, gauge, reports, ballast;
             signals: Default::default()));
         let strays = router.register(part!(StrayDirs:
             shard, images, partitions, membership, log_store, checkpointer, logs, reassigned));
@@ -73,6 +75,7 @@ impl Upkeep {
         observers.add(&disk_monitor);
         if shard.id == METADATA_SHARD {
             peers.register_fallible(&reports, DiskReports::serve);
+            peers.register_fallible(&reports, DiskReports::serve_older_node);
         }
         Upkeep { disk_monitor, strays, retention, compactor, stray_counter, scrubber }
     }

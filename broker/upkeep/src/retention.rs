@@ -31,7 +31,7 @@ use runtime::time::{self, Instant};
 use crate::ballast::Ballast;
 use crate::log_start_peers::LogStartPeers;
 
-/// Longest interval between checks while the disk is full.
+/// Longest interval between checks while a drive is full.
 const FULL_DISK_INTERVAL: Duration = Duration::from_secs(5);
 /// One attempt may end with the release of the ballast, one with a roll, and one with the deletion.
 const FULL_DISK_ATTEMPTS: usize = 3;
@@ -93,7 +93,7 @@ impl Retention {
                 &self.partitions,
                 self.shard.node.config.retention_check_interval,
             );
-            if self.disk.is_full() {
+            if self.disk.has_shortage() {
                 interval = interval.min(FULL_DISK_INTERVAL);
             }
             let wait = interval.saturating_sub(last_check.elapsed());
@@ -114,12 +114,13 @@ impl Retention {
         }
     }
 
-    /// On a full disk, releases the WAL files that a checkpoint makes unnecessary.
+    /// If the WAL is on a full drive, releases the files that a checkpoint makes unnecessary.
     ///
-    /// Files kept for reuse are deleted only if they are what fills the disk. Otherwise produce
+    /// Files kept for reuse are deleted only if they are what fills the drive. Otherwise produce
     /// would resume, the WAL would grow back, and the state would flap.
     async fn release_wal_space(&self) {
-        if !self.disk.is_full() || !self.checkpointer.is_settled() {
+        if !self.disk.wal_drives().iter().any(|it| it.is_full()) || !self.checkpointer.is_settled()
+        {
             return;
         }
         if self.checkpointer.wal_exceeds_limit()
@@ -127,8 +128,8 @@ impl Retention {
         {
             tracing::debug!(%error, "failed to release WAL files on a full disk");
         }
-        let segment_bytes: u64 =
-            self.partitions.owned().iter().map(|partition| partition.log_summary().bytes).sum();
+        let on_full_drives = self.partitions.owned().into_iter().filter(|it| it.drive().is_full());
+        let segment_bytes: u64 = on_full_drives.map(|it| it.log_summary().bytes).sum();
         if self.wal.spare_bytes() > segment_bytes {
             self.wal.delete_spare_files();
         }
@@ -148,7 +149,7 @@ impl Retention {
             } else if partition.state().leads() {
                 self.log_start.replicate_log_start(&partition, expired).await;
             } else if expired.is_some()
-                || (self.disk.is_full() && partition.log_summary().bytes > 0)
+                || (self.disk.is_full_for(partition.id) && partition.log_summary().bytes > 0)
             {
                 followed.push(partition);
             }
@@ -173,17 +174,14 @@ impl Retention {
         if waiting.is_empty() {
             return;
         }
-        if self.checkpointer.is_settled() && waiting.iter().any(|it| self.lacks_space(it)) {
+        // Waiting for a checkpoint here would delay the next deletion on the full drive.
+        if self.checkpointer.is_settled() && self.disk.has_shortage() {
             return self.trim_on_full_disk(waiting).await;
         }
         // A checkpoint that ended during the pass has cleared the request.
         self.backlog.schedule_checkpoint();
         self.backlog.next_checkpoint().await;
         self.retain_all(waiting).await;
-    }
-
-    fn lacks_space(&self, partition: &Partition) -> bool {
-        self.disk.is_full() || partition.drive().is_full()
     }
 
     /// Writes the checkpoints that the deletions wait for now, because producers wait for the space.
@@ -204,7 +202,9 @@ impl Retention {
                 return;
             }
             // After a checkpoint that fitted, a roll may still lack space.
-            if !self.ballast.release().await && !is_written {
+            let needs_space = !is_written || waiting.iter().any(|it| it.drive().is_full());
+            let has_released = needs_space && self.ballast.release().await;
+            if !has_released && !is_written {
                 return;
             }
         }
@@ -237,8 +237,8 @@ impl Retention {
                 // The segments know nothing of deleted records that a full disk keeps in the WAL.
                 let is_unflushed =
                     partition.log_summary().end_offset < partition.state().log_start_offset();
-                waits =
-                    retained.waits_for_checkpoint || (is_unflushed && self.lacks_space(partition));
+                waits = retained.waits_for_checkpoint
+                    || (is_unflushed && self.disk.is_full_for(partition.id));
             }
             Err(error) => {
                 warn_not_deleted(partition, &error);

@@ -7,6 +7,7 @@ mod busy;
 mod extent_moves;
 mod extents;
 mod fenced_leader;
+mod full_drives;
 mod hung_drives;
 pub mod mutants;
 mod needless_elections;

@@ -204,7 +204,7 @@ impl Health {
             return is_cut_off.then(|| NodeState { may_be_stale: true, ..NodeState::default() });
         };
         // Before release 0.4, a node does not list a full disk among its problems.
-        let is_full = self.disk.report_of(node) == Some(DiskReport::Full);
+        let is_full = self.disk.report_of(node).is_some_and(|it| it.best_drive == DiskReport::Full);
         let full = is_full.then(|| Finding::new(FULL_DISKS, String::new(), Vec::new()));
         let problems = problems.into_iter().map(finding).chain(full).collect();
         let warnings = warnings.into_iter().map(finding).collect();

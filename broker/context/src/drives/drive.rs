@@ -1,9 +1,10 @@
 //! One drive. All shards share it; only shard 0 changes its state.
 
+use std::collections::BTreeMap;
 use std::ops::Deref;
 use std::path::PathBuf;
-use std::sync::atomic::{AtomicBool, AtomicU8, AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::atomic::{AtomicBool, AtomicU8, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use metadata::TopicId;
 
@@ -21,6 +22,25 @@ pub enum DriveState {
     Retired,
 }
 
+/// How much free space a drive has. Each state includes the effects of those before it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[repr(u8)]
+pub enum Space {
+    /// At least the reserve.
+    Ample,
+    /// Less than the reserve: its partitions reject produce.
+    Full,
+    /// Less than a quarter of the reserve: its followers stop replicating.
+    Scarce,
+}
+
+/// The logs on a drive: the segments of replicas, and spill logs.
+#[derive(Debug, Default)]
+struct LogCounts {
+    total: usize,
+    by_topic: BTreeMap<TopicId, usize>,
+}
+
 /// A directory of `log.dirs`.
 #[derive(Debug)]
 pub struct Drive {
@@ -29,9 +49,8 @@ pub struct Drive {
     /// Where it is, or was last seen.
     pub path: PathBuf,
     state: AtomicU8,
-    replicas: AtomicUsize,
-    /// Its free space is below the reserve.
-    pub(super) full: AtomicBool,
+    logs: Mutex<LogCounts>,
+    pub(super) space: AtomicU8,
     pub(super) cordoned: AtomicBool,
     suspected: AtomicBool,
     probe: Mutex<Option<Arc<ProbeStatus>>>,
@@ -46,8 +65,8 @@ impl Drive {
             id,
             path,
             state: AtomicU8::new(state as u8),
-            replicas: AtomicUsize::new(0),
-            full: AtomicBool::new(false),
+            logs: Mutex::default(),
+            space: AtomicU8::new(Space::Ample as u8),
             cordoned: AtomicBool::new(false),
             suspected: AtomicBool::new(false),
             probe: Mutex::default(),
@@ -70,14 +89,19 @@ impl Drive {
         self.state.load(Ordering::Acquire) == DriveState::Retired as u8
     }
 
-    /// Whether its partitions reject produce for lack of space.
-    pub fn is_full(&self) -> bool {
-        self.full.load(Ordering::Relaxed)
+    /// Its free space at the last check.
+    pub fn space(&self) -> Space {
+        [Space::Ample, Space::Full, Space::Scarce][usize::from(self.space.load(Ordering::Relaxed))]
     }
 
-    /// Sets [`Drive::is_full`], and returns the previous value.
-    pub fn set_full(&self, is_full: bool) -> bool {
-        self.full.swap(is_full, Ordering::Relaxed)
+    /// Whether its space is [`Space::Full`] or worse.
+    pub fn is_full(&self) -> bool {
+        self.space() >= Space::Full
+    }
+
+    /// Whether its space is [`Space::Scarce`].
+    pub fn is_scarce(&self) -> bool {
+        self.space() == Space::Scarce
     }
 
     /// Whether `cordoned.log.dirs` names it.
@@ -110,21 +134,32 @@ impl Drive {
         if self.is_online() { self.probe()?.condition() } else { Some(DriveCondition::Failed) }
     }
 
-    /// The number of replicas on it.
-    pub fn replicas(&self) -> usize {
-        self.replicas.load(Ordering::Relaxed)
+    /// The number of logs on it: of `topic`, and of all topics.
+    pub(super) fn log_counts(&self, topic: TopicId) -> (usize, usize) {
+        let logs = self.logs();
+        (logs.by_topic.get(&topic).copied().unwrap_or(0), logs.total)
+    }
+
+    fn logs(&self) -> MutexGuard<'_, LogCounts> {
+        self.logs.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-/// Counts one replica as being on a drive, until it is dropped.
+/// Counts one log of a topic as being on a drive, until it is dropped.
 #[derive(Debug)]
-pub struct DriveLease(Arc<Drive>);
+pub struct DriveLease {
+    drive: Arc<Drive>,
+    topic: TopicId,
+}
 
 impl DriveLease {
-    /// Counts a replica on `drive`.
-    pub fn new(drive: Arc<Drive>) -> DriveLease {
-        drive.replicas.fetch_add(1, Ordering::Relaxed);
-        DriveLease(drive)
+    /// Counts a log of `topic` on `drive`.
+    pub fn new(drive: Arc<Drive>, topic: TopicId) -> DriveLease {
+        let mut logs = drive.logs();
+        logs.total += 1;
+        *logs.by_topic.entry(topic).or_default() += 1;
+        drop(logs);
+        DriveLease { drive, topic }
     }
 }
 
@@ -132,12 +167,18 @@ impl Deref for DriveLease {
     type Target = Arc<Drive>;
 
     fn deref(&self) -> &Arc<Drive> {
-        &self.0
+        &self.drive
     }
 }
 
 impl Drop for DriveLease {
     fn drop(&mut self) {
-        self.0.replicas.fetch_sub(1, Ordering::Relaxed);
+        let mut logs = self.drive.logs();
+        logs.total -= 1;
+        if let Some(count @ 2..) = logs.by_topic.get_mut(&self.topic) {
+            *count -= 1;
+        } else {
+            logs.by_topic.remove(&self.topic);
+        }
     }
 }

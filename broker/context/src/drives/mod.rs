@@ -14,7 +14,7 @@ mod manifest;
 mod probe_status;
 mod table;
 
-pub use drive::{Drive, DriveLease, DriveState};
+pub use drive::{Drive, DriveLease, DriveState, Space};
 pub use locks::{DriveLocks, LOCK_FILE, LockError};
 pub use manifest::{Manifest, ManifestEntry};
 pub use probe_status::{DriveCondition, ProbeFault, ProbeLag, ProbeStatus};

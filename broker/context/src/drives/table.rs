@@ -10,7 +10,7 @@ use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 
 use metadata::{PartitionId, TopicId};
 
-use super::drive::{Drive, DriveLease, DriveState};
+use super::drive::{Drive, DriveLease, DriveState, Space};
 use super::locks::{DriveLocks, LockError};
 
 /// A replica that is to be on another drive.
@@ -29,6 +29,7 @@ pub struct RequestedRelocation {
 pub struct Drives {
     table: Mutex<Table>,
     is_several: AtomicBool,
+    is_any_full: AtomicBool,
     version: AtomicU64,
     /// Embedded and simulated nodes lock nothing.
     locks: OnceLock<DriveLocks>,
@@ -57,10 +58,20 @@ impl Table {
         }
     }
 
-    /// The best drive for a new replica among those that `fits`. Ties go to the first listed.
-    fn emptiest(&self, fits: impl Fn(&Drive) -> bool) -> Option<Arc<Drive>> {
-        let rank = |drive: &&Arc<Drive>| (drive.is_full(), drive.is_cordoned(), drive.replicas());
+    /// The best drive for a new log of `topic` among those that `fits`: the one with the fewest
+    /// logs of that topic, and then of all topics. Full and cordoned drives come last.
+    ///
+    /// Counting only all logs would put a whole topic on a drive that was just added.
+    fn best_for(&self, topic: TopicId, fits: impl Fn(&Drive) -> bool) -> Option<Arc<Drive>> {
+        let rank = |it: &&Arc<Drive>| (it.is_full(), it.is_cordoned(), it.log_counts(topic));
         self.online().filter(|drive| fits(drive)).min_by_key(rank).cloned()
+    }
+
+    /// Counts a new log on `chosen`, or else on the best drive. Choosing and counting under one
+    /// lock spreads the logs that several shards place at once.
+    fn lease(&self, topic: TopicId, chosen: Option<Arc<Drive>>) -> DriveLease {
+        let drive = chosen.or_else(|| self.best_for(topic, |_| true));
+        DriveLease::new(drive.unwrap_or_else(|| self.listed[0].clone()), topic)
     }
 }
 
@@ -73,6 +84,7 @@ impl Drives {
         Drives {
             table: Mutex::new(table),
             is_several: false.into(),
+            is_any_full: false.into(),
             version: 0.into(),
             locks: OnceLock::new(),
         }
@@ -143,23 +155,32 @@ impl Drives {
         unknown
     }
 
-    /// Places a replica: where it was requested, else at the `preferred` path, else on the drive
-    /// with the fewest. Full and cordoned drives come last.
+    /// Places a replica: where it was requested, else at the `preferred` path, else on the best
+    /// drive for its topic.
     pub fn place(&self, id: PartitionId, preferred: Option<&Path>) -> DriveLease {
         let table = self.table();
-        let requested =
-            table.relocations.get(&id).and_then(|it| table.emptiest(|drive| drive.id == it.to));
+        let target = table.relocations.get(&id).map(|it| it.to);
+        let requested = table.best_for(id.topic, |drive| Some(drive.id) == target);
         let is_preferred = |drive: &Drive| Some(&*drive.path) == preferred && !drive.is_cordoned();
-        let drive = requested.or_else(|| table.emptiest(is_preferred));
-        let drive = drive.or_else(|| table.emptiest(|_| true));
-        DriveLease::new(drive.unwrap_or_else(|| table.listed[0].clone()))
+        table.lease(id.topic, requested.or_else(|| table.best_for(id.topic, is_preferred)))
     }
 
-    /// The drive for the spill log of a replica on `own`: another one, if any works.
-    pub fn for_spill(&self, own: &Drive) -> Arc<Drive> {
+    /// Places the spill log of a replica on `own`: on another drive, if any works.
+    pub fn place_spill(&self, topic: TopicId, own: &Drive) -> DriveLease {
         let table = self.table();
-        let drive = table.emptiest(|drive| drive.id != own.id).or_else(|| table.emptiest(|_| true));
-        drive.unwrap_or_else(|| table.listed[0].clone())
+        table.lease(topic, table.best_for(topic, |drive| drive.id != own.id))
+    }
+
+    /// Changes the space of a drive.
+    pub fn set_space(&self, drive: &Drive, space: Space) {
+        let table = self.table();
+        drive.space.store(space as u8, Ordering::Relaxed);
+        self.is_any_full.store(table.online().any(|it| it.is_full()), Ordering::Relaxed);
+    }
+
+    /// Whether a drive that works was full at the last check. Takes no lock.
+    pub fn is_any_full(&self) -> bool {
+        self.is_any_full.load(Ordering::Relaxed)
     }
 
     /// Takes over the locks that the process took before the node existed.
@@ -266,22 +287,52 @@ impl Drives {
 mod tests {
     use super::*;
 
-    #[test]
-    fn replicas_go_to_the_emptiest_drive_that_works_has_space_and_is_not_cordoned() {
+    fn three_drives() -> (Drives, [Arc<Drive>; 3]) {
         let drive = |n: u8| {
             Drive::new(TopicId([n; 16]), format!("/d{n}").into(), DriveState::Online, false)
         };
         let (drives, all) = (Drives::new("/d1".into(), Vec::new()), [1, 2, 3].map(drive));
         drives.use_several(all.to_vec(), Vec::new(), all[0].id);
-        let id = PartitionId { topic: TopicId([9; 16]), index: 0 };
-        let leases: Vec<_> = (0..4).map(|_| drives.place(id, None)).collect();
-        assert_eq!(leases.iter().map(|it| it.id.0[0]).collect::<Vec<_>>(), [1, 2, 3, 1]);
+        (drives, all)
+    }
+
+    fn place(drives: &Drives, topic: u8, partitions: i32) -> Vec<DriveLease> {
+        let id = |index| PartitionId { topic: TopicId([topic; 16]), index };
+        (0..partitions).map(|index| drives.place(id(index), None)).collect()
+    }
+
+    fn numbers(leases: &[DriveLease]) -> Vec<u8> {
+        leases.iter().map(|it| it.id.0[0]).collect()
+    }
+
+    #[test]
+    fn replicas_go_to_the_emptiest_drive_that_works_has_space_and_is_not_cordoned() {
+        let (drives, all) = three_drives();
+        let leases = place(&drives, 9, 4);
+        assert_eq!(numbers(&leases), [1, 2, 3, 1]);
         drives.set_cordoned(vec!["/d2/".to_owned()]);
-        all[2].set_full(true);
-        assert_eq!(drives.place(id, None).id, all[0].id);
+        drives.set_space(&all[2], Space::Full);
+        assert_eq!(numbers(&place(&drives, 9, 1)), [1]);
         drives.set_state(&all[0], DriveState::Failed);
-        assert_eq!(drives.place(id, None).id, all[1].id);
+        assert_eq!(numbers(&place(&drives, 9, 1)), [2]);
         drop(leases);
-        assert_eq!(all[0].replicas(), 0);
+        assert_eq!(all[0].log_counts(TopicId([9; 16])), (0, 0));
+    }
+
+    #[test]
+    fn a_topic_is_spread_over_all_drives_and_begins_on_the_emptiest() {
+        let (drives, _) = three_drives();
+        drives.set_cordoned(vec!["/d3".to_owned()]);
+        let _idle = place(&drives, 8, 30);
+        drives.set_cordoned(Vec::new());
+        assert_eq!(numbers(&place(&drives, 9, 7)), [3, 1, 2, 3, 1, 2, 3]);
+    }
+
+    #[test]
+    fn spill_logs_are_spread_over_the_other_drives() {
+        let (drives, all) = three_drives();
+        let _replicas = place(&drives, 9, 12);
+        let spills = [(); 4].map(|()| drives.place_spill(TopicId([9; 16]), &all[0]));
+        assert_eq!(numbers(&spills), [2, 3, 2, 3]);
     }
 }

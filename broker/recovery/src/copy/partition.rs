@@ -16,7 +16,7 @@ use local_store::log::LeaderEpochs;
 use metadata::PartitionId;
 use record::BatchHeader;
 use replica::{
-    Backlog, DiskState, HandoverStages, Hook, Obsolete, Partition, Partitions, ProducerLimiter,
+    Backlog, HandoverStages, Hook, Obsolete, Partition, Partitions, ProducerLimiter,
     ReassignedReplicas, ReplicaShard, without_records,
 };
 use rpc::PeerId;
@@ -76,7 +76,6 @@ pub(crate) struct PartitionCopier {
     shard: ShardContext,
     partitions: Partitions,
     backlog: Rc<Backlog>,
-    disk: Rc<DiskState>,
     producers: Rc<ProducerLimiter>,
     reassigned: Rc<ReassignedReplicas>,
     handovers: Rc<HandoverStages>,
@@ -104,7 +103,6 @@ impl PartitionCopier {
             shard: replicas.shard.clone(),
             partitions: replicas.partitions.clone(),
             backlog: replicas.backlog.clone(),
-            disk: replicas.disk.clone(),
             producers: replicas.producers.clone(),
             reassigned: replicas.reassigned.clone(),
             handovers: replicas.handovers.clone(),
@@ -206,7 +204,7 @@ impl PartitionCopier {
                     Err(_) => 0,
                 };
             }
-            if self.disk.is_scarce() {
+            if partition.flush_drive().is_scarce() {
                 return Err(CopyError::NoSpace);
             }
             if can_wait && self.offers.has_data_group() {

@@ -47,7 +47,7 @@ impl SkippedEntries {
             return Ok(());
         }
         // The partition's own drive may be the reason for the skip.
-        let drive = self.shard.node.drives.for_spill(&partition.drive());
+        let drive = self.shard.node.drives.place_spill(id.topic, &partition.drive());
         let dir = drive.path.join(format!("{UNCOMMITTED_PREFIX}{}", partition.name()));
         keep_unconfirmed_batches(&self.log_store, &dir, id.topic.0, &batches).await?;
         self.last_kept.set(last);

@@ -61,9 +61,9 @@ impl CopyWriter {
                 Ok(())
             }
             Err(error) => {
-                if error.is_disk_full() && !self.offline.isolates_full_drive(partition) {
-                    self.disk.found_disk_full();
-                } else if error.is_file_failure() || error.is_disk_full() {
+                if error.is_disk_full() {
+                    self.disk.found_no_space(&[partition.flush_drive()]);
+                } else if error.is_file_failure() {
                     self.offline.take_offline(log.lock(), partition, &error);
                 }
                 Err(error.into())

@@ -175,7 +175,7 @@ impl Refill {
         }
         let returned = drives.find(Some(partition.drive().id));
         if partition.drive().is_retired() && returned.is_online() {
-            log.return_to(DriveLease::new(returned))?;
+            log.return_to(DriveLease::new(returned, partition.id.topic))?;
         }
         if !spill.drive.is_online() {
             return Ok(if spill.drive.is_retired() { Readiness::Lost } else { Readiness::Waiting });

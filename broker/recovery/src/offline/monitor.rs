@@ -8,12 +8,13 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use cluster::{CheckpointedEnds, ClusterShard, Peers};
+use context::drives::Space;
 use context::{Images, ShardContext};
 use futures_util::future::join_all;
 use metadata::{Image, NodeId, OfflineSet, PartitionId, RaftGroupId, replica_of};
 use replica::{
-    Backlog, Checkpointer, DiskReport, DiskState, LeaderTracker, OfflineLog, Partition, Raft,
-    ReplicaObserver, SpillObsolete, Spills,
+    Backlog, Checkpointer, DiskState, LeaderTracker, OfflineLog, Partition, Raft, ReplicaObserver,
+    SpillObsolete, Spills,
 };
 use rpc::PeerId;
 use runtime::sync::Notify;
@@ -214,8 +215,9 @@ impl ReplicaObserver for OfflineMonitor {
 /// for the deletions that would free space. So a voter without space is better than none, unless it
 /// is full and would hand the group back to this node.
 fn successor(image: &Image, disk: &DiskState, group: RaftGroupId) -> Option<NodeId> {
-    let would_keep = |node| disk.is_full() || disk.report_of(node) != Some(DiskReport::Full);
-    let with_space = image.better_leader_among(group, |node| disk.has_space_to_lead(node));
+    let is_full = disk.space_of_group(group) >= Space::Full;
+    let would_keep = |node| is_full || !disk.is_full_on(node, group);
+    let with_space = image.better_leader_among(group, |node| disk.has_space_to_lead(node, group));
     with_space.or_else(|| image.better_leader_among(group, would_keep))
 }
 
@@ -235,7 +237,10 @@ fn stored_elsewhere(ends: &[i64], replicas: usize) -> Option<i64> {
 
 #[cfg(test)]
 mod tests {
+    use std::sync::Arc;
+
     use metadata::{LeaderAnnouncement, MetadataRecord};
+    use replica::DiskReport;
     use replica::fixture::{TOPIC, on_a_shard};
 
     use super::*;
@@ -261,11 +266,12 @@ mod tests {
             });
             image.offline.set(NodeId(1), [(PartitionId { topic: TOPIC, index: 0 }, group)].into());
 
-            let disk = &bench.shard.disk;
+            let (disk, drives) = (&bench.shard.disk, &bench.shard.shard.node.drives);
             let chosen = |is_full, [second, third]: [DiskReport; 2]| {
-                disk.set(is_full, false);
-                disk.record_report(NodeId(2), second);
-                disk.record_report(NodeId(3), third);
+                let space = if is_full { Space::Full } else { Space::Ample };
+                drives.set_space(&drives.find(None), space);
+                disk.record_report(NodeId(2), Arc::new(second.into()));
+                disk.record_report(NodeId(3), Arc::new(third.into()));
                 successor(&image, disk, group).map(|node| node.0)
             };
             assert_eq!(chosen(true, [DiskReport::Full, DiskReport::Free]), Some(3));

@@ -12,7 +12,7 @@ use context::ShardContext;
 use local_store::log::{LogError, PARTITION_METADATA};
 use metadata::PartitionId;
 use replica::{
-    CheckpointFailure, Checkpointer, Maintenance, MaintenanceLock, OnlineLog, Partition,
+    CheckpointFailure, Checkpointer, DiskState, Maintenance, MaintenanceLock, OnlineLog, Partition,
     Partitions, ReplicaObserver, ReplicaShard, Spills,
 };
 use runtime::Mutant;
@@ -34,6 +34,7 @@ pub(crate) struct OfflineReplicas {
     partitions: Partitions,
     maintenance: Maintenance,
     spills: Rc<Spills>,
+    disk: Rc<DiskState>,
     checkpointer: Rc<Checkpointer>,
 }
 
@@ -46,6 +47,7 @@ impl OfflineReplicas {
             partitions: replicas.partitions.clone(),
             maintenance: replicas.maintenance.clone(),
             spills: replicas.spills.clone(),
+            disk: replicas.disk.clone(),
             checkpointer: replicas.checkpointer.clone(),
         });
         replicas.observers.add(&part);
@@ -87,18 +89,6 @@ impl OfflineReplicas {
         Ok(())
     }
 
-    /// Handles ENOSPC on the segments of a replica. Returns whether the replica should go offline:
-    /// if another drive has space for its spill log, it need not hold up the rest of its shard.
-    pub(crate) fn isolates_full_drive(&self, partition: &Partition) -> bool {
-        let own = partition.drive();
-        let other = self.shard.node.drives.for_spill(&own);
-        let isolates = !partition.is_offline() && other.id != own.id && !other.is_full();
-        if isolates {
-            own.set_full(true);
-        }
-        isolates
-    }
-
     /// Finds failed files of partitions that are neither read nor written, in round-robin order.
     async fn run_check_loop(self: Rc<Self>) {
         let mut pending = Vec::new();
@@ -130,7 +120,7 @@ impl ReplicaObserver for OfflineReplicas {
         error: &LogError,
     ) {
         match error {
-            _ if error.is_disk_full() && !self.isolates_full_drive(partition) => {}
+            _ if error.is_disk_full() && !self.disk.must_spill(partition) => {}
             LogError::Deleted { .. } => {
                 let topic = partition.id.topic;
                 let cause = format!("{PARTITION_METADATA} must name `topic_id: {topic}`");

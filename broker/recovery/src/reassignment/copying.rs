@@ -16,7 +16,7 @@ use cluster::{ClusterShard, Extended, Peers};
 use context::{Images, Router, ShardContext, Sharded};
 use futures_util::future::join_all;
 use metadata::{Image, PartitionId};
-use replica::{Checkpointer, DiskState, Partitions, ReassignedReplicas};
+use replica::{Checkpointer, Partitions, ReassignedReplicas};
 use rpc::PeerId;
 use runtime::task::yield_if_slice_used;
 use runtime::time::{Instant, sleep};
@@ -73,7 +73,6 @@ pub(crate) struct AddingReplicas {
     shard: ShardContext,
     images: Images,
     partitions: Partitions,
-    disk: Rc<DiskState>,
     checkpointer: Rc<Checkpointer>,
     reassigned: Rc<ReassignedReplicas>,
     peers: Rc<Peers>,
@@ -99,7 +98,6 @@ impl AddingReplicas {
             shard: replicas.shard.clone(),
             images: replicas.images.clone(),
             partitions: replicas.partitions.clone(),
-            disk: replicas.disk.clone(),
             checkpointer: replicas.checkpointer.clone(),
             reassigned: replicas.reassigned.clone(),
             peers: cluster.peers.clone(),
@@ -166,8 +164,8 @@ impl AddingReplicas {
         }
         let lagging = small.iter().filter(|source| source.lag > 0);
         let mut new: Vec<_> = lagging.filter_map(|it| self.partitions.get(it.id)).collect();
-        new.retain(|partition| partition.state().is_untouched());
-        if new.len() > 1 && !self.disk.is_scarce() {
+        new.retain(|partition| partition.state().is_untouched() && !partition.drive().is_scarce());
+        if new.len() > 1 {
             self.reassigned.make_dirs(&new).await;
         }
         // Concurrent copies would all pass a throttle before the first is charged to it.

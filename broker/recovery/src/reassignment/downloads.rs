@@ -15,7 +15,7 @@ use context::{Images, LogRateLimiter};
 use metadata::PartitionId;
 use record::BatchHeader;
 use replica::{
-    Checkpointer, DiskState, Obsolete, Partition, Partitions, ReassignedReplicas, ReplicaShard,
+    Checkpointer, Obsolete, Partition, Partitions, ReassignedReplicas, ReplicaShard,
     Salvager,
 };
 use runtime::sync::Semaphore;
@@ -37,7 +37,6 @@ pub(super) struct Downloads {
     copier: Rc<PartitionCopier>,
     images: Images,
     partitions: Partitions,
-    disk: Rc<DiskState>,
     checkpointer: Rc<Checkpointer>,
     reassigned: Rc<ReassignedReplicas>,
     salvager: Rc<Salvager>,
@@ -49,9 +48,8 @@ pub(super) struct Downloads {
 
 impl Downloads {
     pub fn new(replicas: &ReplicaShard, copier: &Rc<PartitionCopier>) -> Rc<Downloads> {
-        let ReplicaShard { images, partitions, disk, checkpointer, reassigned, salvager, .. } =
-            replicas;
-        Rc::new(context::part!(Downloads: copier, images, partitions, disk, checkpointer,
+        let ReplicaShard { images, partitions, checkpointer, reassigned, salvager, .. } = replicas;
+        Rc::new(context::part!(Downloads: copier, images, partitions, checkpointer,
             reassigned, salvager; begun: RefCell::default(),
             permits: Semaphore::new(CONCURRENT_MAX), failure_log: LogRateLimiter::default()))
     }
@@ -129,7 +127,7 @@ impl ElectedReplica {
     /// Appends the batches that the replica lacks. Offsets before `end` without one were compacted.
     pub async fn append(&self, batches: &Bytes, end: i64) -> Result<(), CopyError> {
         self.check_frozen()?;
-        if self.parts.disk.is_scarce() {
+        if self.partition.flush_drive().is_scarce() {
             return Err(CopyError::NoSpace);
         }
         let mut copied = CopyBuffer::after(&self.partition.state());

@@ -157,7 +157,7 @@ impl SealResponder {
         let Some(partition) = self.partitions.get(id) else { return false };
         let target = image.reassignment_of(id).and_then(|it| image.groups.get(&it.to));
         let stays = target.is_some_and(|target| target.shard == self.shard.id);
-        let is_busy = partition.is_under_maintenance() || self.disk.is_full();
+        let is_busy = partition.is_under_maintenance() || self.disk.is_full_for(id);
         self.checkpointer.is_settled() && !self.handovers.is_in_progress(id) && (stays || !is_busy)
     }
 

@@ -213,7 +213,8 @@ impl Appender {
             }
             let partition = self.partitions.get(part.partition);
             // Checked first to avoid validating the batch again. On a full disk it is rejected.
-            let may_wait = !self.disk.is_full() || request.origin == Origin::Coordinator;
+            let may_wait =
+                !self.disk.is_full_for(part.partition) || request.origin == Origin::Coordinator;
             if may_wait && partition.as_ref().is_some_and(|p| self.lacks_room(p, part)) {
                 self.raft.window_closed().await;
                 continue;
@@ -247,7 +248,7 @@ impl Appender {
     }
 
     fn waits_for_flush(&self, part: &AppendPart) -> bool {
-        self.backlog.delays(part.records.len()) && !self.disk.is_full()
+        self.backlog.delays(part.records.len()) && !self.disk.is_full_for(part.partition)
     }
 
     /// Whether the window is temporarily too full for this batch.

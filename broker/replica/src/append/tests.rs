@@ -191,19 +191,22 @@ fn a_cancelled_request_unblocks_the_next_one() {
 
 #[test]
 fn a_batch_after_a_rejected_one_is_rejected_until_that_one_is_retried() {
+    use context::drives::Space;
     on_a_shard(|bench| async move {
-        bench.shard.disk.set(true, false);
+        let drives = &bench.shard.shard.node.drives;
+        let set_space = |space| drives.set_space(&drives.find(None), space);
+        set_space(Space::Full);
         assert!(matches!(bench.append_sequence(0).await, Err(AppendError::DiskFull)));
-        bench.shard.disk.set(false, false);
+        set_space(Space::Ample);
         // The producer is unknown, so it could start at any sequence.
         assert!(matches!(bench.append_sequence(1).await, Err(AppendError::TooEarly)));
         assert_eq!(bench.append_sequence(0).await.unwrap(), 0);
         assert_eq!(bench.append_sequence(1).await.unwrap(), 1);
         assert!(matches!(bench.append_sequence(3).await, Err(AppendError::Sequence(_))));
 
-        bench.shard.disk.set(true, false);
+        set_space(Space::Full);
         assert!(matches!(bench.append_sequence(2).await, Err(AppendError::DiskFull)));
-        bench.shard.disk.set(false, false);
+        set_space(Space::Ample);
         assert!(matches!(bench.append_sequence(3).await, Err(AppendError::TooEarly)));
         assert_eq!(bench.append_sequence(1).await.unwrap(), 1, "it is a duplicate");
         assert_eq!(bench.append_sequence(2).await.unwrap(), 2);

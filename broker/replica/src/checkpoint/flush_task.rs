@@ -40,10 +40,11 @@ impl FlushTask {
                 self.backlog.wait_until_flush_due().await;
                 let Err(error) = self.flush_or_checkpoint().await else {
                     stuck = false;
+                    self.disk.flush_succeeded();
                     continue;
                 };
                 if error.is_disk_full() {
-                    self.make_room().await;
+                    self.make_room(&error).await;
                 }
                 if !std::mem::replace(&mut stuck, true) {
                     tracing::warn!(%error, "failed to flush to segments; batches stay in the WAL; will retry");
@@ -80,8 +81,8 @@ impl FlushTask {
 
     /// Handles a write that found no space. If a deletion is waiting for a checkpoint, amends the
     /// last one: the segments deleted as a result may be the only space that can be freed.
-    async fn make_room(&self) {
-        self.disk.found_disk_full();
+    async fn make_room(&self, failure: &CheckpointFailure) {
+        self.disk.flush_found_no_space(failure);
         self.wal.delete_spare_files();
         if self.checkpointer.is_settled() && self.backlog.is_checkpoint_needed() {
             if let Err(error) = self.checkpointer.amend_checkpoint().await {

@@ -30,7 +30,6 @@ use crate::extents::drive_writes::DriveWrites;
 use crate::extents::state::ShardExtents;
 use crate::extents::writer::run_writer;
 use crate::format::entry::Run;
-use crate::handles::disk_state::DiskState;
 use crate::handles::raft::Raft;
 use crate::partitions::extents::QueuedBatch;
 use crate::partitions::partition::Partition;
@@ -49,7 +48,6 @@ pub(crate) struct ExtentQueues {
     pub images: Images,
     pub partitions: Partitions,
     pub raft: Rc<Raft>,
-    pub disk: Rc<DiskState>,
     pub(crate) state: ShardExtents,
 }
 
@@ -126,7 +124,6 @@ impl ExtentQueues {
         let is_eligible = self.are_enabled_in(state.group())
             && (voters == 1 || !self.state.detour.is_on())
             && !state.is_adding()
-            && !self.disk.is_full()
             && drive.is_online()
             && !drive.is_full()
             && !partition.is_offline()

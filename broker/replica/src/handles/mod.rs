@@ -5,3 +5,4 @@ pub(crate) mod disk_state;
 pub(crate) mod maintenance;
 pub(crate) mod membership;
 pub(crate) mod raft;
+pub(crate) mod space_report;

@@ -5,7 +5,9 @@
 
 use std::cell::RefCell;
 use std::rc::{Rc, Weak};
+use std::sync::Arc;
 
+use context::drives::Drive;
 use local_store::log::{LogError, LostRange};
 
 use crate::handles::maintenance::MaintenanceLock;
@@ -54,8 +56,8 @@ pub trait ReplicaObserver {
     /// The shard has written its share of the disk reserve since the last such event.
     fn space_consumed(self: Rc<Self>) {}
 
-    /// A write has failed with ENOSPC, or the WAL has no next file.
-    fn write_found_no_space(self: Rc<Self>) {}
+    /// A write has failed with ENOSPC on `drives`, or the WAL has no next file there.
+    fn write_found_no_space(self: Rc<Self>, drives: &[Arc<Drive>]) {}
 }
 
 /// The observers of a shard. Cheap to clone.

@@ -161,10 +161,10 @@ impl LogOpener {
         };
         let drives = &self.shard.node.drives;
         let drive = match &recovered {
-            Some(_) => DriveLease::new(drives.find(extra.drives.map(|it| it.segments))),
+            Some(_) => DriveLease::new(drives.find(extra.drives.map(|it| it.segments)), topic.id),
             // Extents were written while the node had only its first drive.
             None if self.extent_replay.refers_to(placement.id, placement.group) => {
-                DriveLease::new(drives.find(None))
+                DriveLease::new(drives.find(None), topic.id)
             }
             None => drives.place(placement.id, None),
         };

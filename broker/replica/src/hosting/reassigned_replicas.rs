@@ -339,7 +339,7 @@ impl ReassignedReplicas {
         let log_config = partition.log.config();
         let log = Log::open(&self.log_store, dir, partition.id.topic.0, log_config, log_state);
         let state = partition.state.borrow().reset_to(start);
-        let drive = DriveLease::new(partition.drive());
+        let drive = DriveLease::new(partition.drive(), partition.id.topic);
         let replacement = self.logs.new_partition(state, log, drive, partition.created_at.get());
         replacement.files.set_resetting(true);
         replacement

@@ -90,7 +90,8 @@ impl LogRelocation<'_> {
             let has_switched = IoClass::Ingest.run(self.copy.finish(bytes_max)).await?;
             // The log is on that drive now, whatever else has happened to the replica.
             if has_switched {
-                self.log.partition().assign_drive(DriveLease::new(self.to.clone()));
+                let partition = self.log.partition();
+                partition.assign_drive(DriveLease::new(self.to.clone(), partition.id.topic));
             }
             Ok(has_switched)
         })

@@ -169,7 +169,7 @@ impl MirroredAppender {
         let mut leadership = None;
         loop {
             self.disk.report_if_wal_is_full();
-            while self.backlog.is_backlogged() && !self.disk.is_full() {
+            while self.backlog.is_backlogged() && !self.disk.is_full_for(append.partition) {
                 self.backlog.room().await;
             }
             let partition = self.ending_at(append.partition, end)?;

@@ -6,9 +6,8 @@
 use std::cell::{Cell, RefCell};
 use std::path::PathBuf;
 use std::rc::Rc;
-use std::sync::Arc;
 
-use context::drives::Drive;
+use context::drives::DriveLease;
 use local_store::log::{Log, LogError, ReadBatches, ReadRequest};
 use record::BatchHeader;
 
@@ -95,7 +94,7 @@ pub struct Spill {
     /// The batches.
     pub(crate) log: Rc<Log>,
     /// The drive that holds them.
-    pub drive: Arc<Drive>,
+    pub drive: Rc<DriveLease>,
 }
 
 impl Spill {

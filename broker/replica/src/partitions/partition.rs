@@ -216,6 +216,11 @@ impl Partition {
         Arc::clone(&self.drive.borrow())
     }
 
+    /// The drive that its new batches are flushed to: that of its spill log while it is offline.
+    pub fn flush_drive(&self) -> Arc<Drive> {
+        self.files.spill().map_or_else(|| self.drive(), |spill| Arc::clone(&spill.drive))
+    }
+
     /// Whether a checkpoint lists it. With several drives even an empty replica keeps its drive.
     pub(crate) fn is_checkpointed(&self) -> bool {
         !self.state.borrow().is_untouched() || self.stored_drives().is_some()

@@ -4,9 +4,8 @@
 //! checkpoint never refers to files that a later spill log has reused.
 
 use std::rc::Rc;
-use std::sync::Arc;
 
-use context::drives::Drive;
+use context::drives::DriveLease;
 use context::private_dir;
 use local_store::log::{Log, LogConfig, LogState, LogStore};
 use metadata::PartitionId;
@@ -27,7 +26,7 @@ pub(super) fn open_spill(
     partition: &Partition,
     id: u64,
     state: LogState,
-    drive: Arc<Drive>,
+    drive: DriveLease,
 ) -> Spill {
     let (topic, partition) = (partition.log.config(), partition.id);
     let name = format!("{SPILL_PREFIX}{}-{}-{id:016x}", partition.topic, partition.index);
@@ -39,7 +38,8 @@ pub(super) fn open_spill(
         file_delete_delay_ms: 0,
         ..LogConfig::default()
     };
-    Spill { id, drive, log: Log::open(store, dir, partition.topic.0, config.into(), state) }
+    let log = Log::open(store, dir, partition.topic.0, config.into(), state);
+    Spill { id, drive: Rc::new(drive), log }
 }
 
 /// The partition of a spill log with this directory name, unless the directory was renamed.

@@ -7,7 +7,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use context::ShardContext;
-use context::drives::Drive;
+use context::drives::{Drive, DriveLease};
 use local_store::log::{Log, LogError, LogState, LogStore, Proof, RenameReason};
 use local_store::wal::Wal;
 use metadata::PartitionId;
@@ -144,6 +144,7 @@ impl Spills {
             "replica is offline since before the restart; it is rebuilt once its files work again"
         );
         partition.log.delete_before(checkpoint.log_start_offset);
+        let drive = DriveLease::new(drive, partition.id.topic);
         let spill = open_spill(&self.log_store, partition, checkpoint.spill_id, spilled, drive);
         self.attach(partition, spill);
     }
@@ -157,7 +158,7 @@ impl Spills {
     /// An empty spill log that starts at `offset`. Touches no file.
     fn create(&self, partition: &Partition, offset: i64) -> Spill {
         let state = LogState::new(offset, wall_clock_ms());
-        let drive = self.shard.node.drives.for_spill(&partition.drive());
+        let drive = self.shard.node.drives.place_spill(partition.id.topic, &partition.drive());
         open_spill(&self.log_store, partition, runtime::random::u64(), state, drive)
     }
 

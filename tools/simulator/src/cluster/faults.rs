@@ -179,6 +179,7 @@ pub fn clear_faults(cluster: &Cluster) {
         node.with_disk(|disk| {
             sick_disks::restore(cluster, disk.faults_mut());
             disk.faults_mut().capacity = cluster.plan.disk().capacity;
+            disk.faults_mut().volumes = cluster.plan.disk().volumes;
             disk.clear_rules();
         });
     }
@@ -239,7 +240,8 @@ async fn begin(cluster: &Rc<Cluster>, kind: Fault, index: usize) -> Option<After
             cluster.mark("a disk was full");
             let ample = cluster.plan.reserve_bytes() / 2;
             let left = [ample, 64 << 10][cluster.below(2) as usize];
-            node.with_disk(|disk| disk.faults_mut().capacity = disk.used() + left);
+            let drive = || *cluster.pick(drives::dirs(&cluster.plan)).expect("a node has a drive");
+            super::full_disks::fill(cluster, index, drive, left);
             // A node that a second fault restarts may exit without space for a WAL file per shard.
             let wal = cluster.plan.shards_max() * cluster.plan.wal_file_bytes;
             let may_exit = left < ample || left <= wal && !cluster.plan.is_standalone();
@@ -441,6 +443,7 @@ async fn end(cluster: &Cluster, after: After) {
         After::Full(index) => {
             let node = &cluster.nodes[index];
             node.with_disk(|disk| disk.faults_mut().capacity = DiskFaults::default().capacity);
+            node.with_disk(|disk| disk.faults_mut().volumes = cluster.plan.disk().volumes);
             if !node.is_running() {
                 cluster.mark("a full disk stopped a node");
                 cluster.take_exit_error(index);

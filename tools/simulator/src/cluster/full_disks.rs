@@ -1,4 +1,4 @@
-//! Scenarios in which every node runs out of disk space.
+//! Scenarios in which every node runs out of disk space, on all its drives or on one.
 
 use super::client::Client;
 use super::coordinated::{Coordinated, REQUEST_TIMEOUT};
@@ -8,12 +8,13 @@ use super::plan::{Client as Kind, SMALL_VOLUME_BYTES};
 use super::progress::{self, Trouble};
 use super::topic_kind::TopicKind;
 use super::topics;
-use super::{Cluster, bulk, faults, isr, liveness};
+use super::{Cluster, bulk, drives, faults, isr, liveness};
 use crate::requests;
 use crate::shared::text;
 use protocol::StrBytes;
 use protocol::messages::OffsetCommitResponse;
 use runtime::time::{sleep, timeout};
+use std::path::Path;
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -25,6 +26,21 @@ const OBSERVATION: Duration = Duration::from_secs(8);
 const LEADER_CHANGES_MAX: i32 = 2;
 /// Makes a commit as large as that of a group with a hundred partitions.
 const COMMIT_METADATA_BYTES: usize = 4_000;
+
+/// Leaves `free_bytes` on all drives of a node, or in half of the runs with several only on `drive`.
+pub fn fill(cluster: &Cluster, index: usize, drive: impl Fn() -> &'static str, free_bytes: u64) {
+    let node = &cluster.nodes[index];
+    if !drives::has_several(cluster) || cluster.plan.choice("one full drive", 2) == 0 {
+        return node.with_disk(|disk| disk.faults_mut().capacity = disk.used() + free_bytes);
+    }
+    cluster.mark("one of several drives was full");
+    let dir = Path::new(drive());
+    node.with_disk(|disk| {
+        let bytes = disk.used_below(dir) + free_bytes;
+        let volume = disk.faults_mut().volumes.iter_mut().find(|(path, _)| path == dir);
+        volume.expect("each drive is a volume").1 = bytes;
+    });
+}
 
 /// Another program fills all disks: deletions, offset commits and elections still work, and
 /// leadership stays where it is.
@@ -40,8 +56,8 @@ pub async fn fill_from_outside(cluster: &Rc<Cluster>) -> Result<(), String> {
     isr::wait_until_full(cluster).await?;
     let reserve = cluster.plan.reserve_bytes();
     let free_bytes = [reserve / 5, reserve * 3 / 4][cluster.below(2) as usize];
-    for node in &cluster.nodes {
-        node.with_disk(|disk| disk.faults_mut().capacity = disk.used() + free_bytes);
+    for index in 0..cluster.nodes.len() {
+        fill(cluster, index, || drives::drive_of(cluster, index, &at), free_bytes);
     }
     sleep(NOTICED).await;
     let mut client = Client::new(cluster);
