@@ -167,6 +167,39 @@ fn discarding_a_lost_drive_keeps_the_records_that_a_restored_stray_has() {
 }
 
 #[test]
+fn discarding_a_lost_drive_skips_the_large_batch_that_a_restored_stray_lacks() {
+    let dir = tempfile::tempdir().unwrap();
+    let place = &places(dir.path(), &[1])[0];
+    let mut without_checkpoints = command(place, "", "ab");
+    let node = Node::run(command(place, "", "ab"));
+    create(place, "t", 2, 1);
+    write(place, "t", 0..20);
+    let lost = partitions_on(place, 'a');
+    let index = *lost.first().unwrap();
+    assert!(node.stop().success());
+    let name = format!("t-{index}");
+    let stray = drive(place, 'b').join(format!("{name}.restored-stray"));
+    let mut copy = Command::new("cp");
+    assert!(
+        copy.arg("-a").arg(drive(place, 'a').join(name)).arg(stray).status().unwrap().success()
+    );
+
+    without_checkpoints.args(["--set", "millrace.checkpoint.interval.ms=3600000"]);
+    let node = Node::run(without_checkpoints);
+    assert_eq!(produce(&mut node.connect(), "t", index..index + 1, &batch(500_000, None)), [0]);
+    node.kill();
+    fs::remove_dir_all(drive(place, 'a')).unwrap();
+    let (node, log) = Node::run_listening(command(place, "", "ab"));
+    wait_offline(place, &lost);
+    fs::create_dir(drive(place, 'a')).unwrap();
+    log.wait_for("no other replica has them");
+    alter_broker(&node, "1", "millrace.log.dirs.discard.lost", "true");
+    log.wait_for("lost records are restored or deleted");
+    write(place, "t", 20..40);
+    assert_eq!(read(place, "t"), (0..40).collect());
+}
+
+#[test]
 fn a_drive_that_the_node_creates_or_takes_as_a_replacement_is_locked_until_it_fails() {
     let dir = tempfile::tempdir().unwrap();
     let place = &places(dir.path(), &[1])[0];
