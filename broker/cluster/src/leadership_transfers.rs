@@ -13,7 +13,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use context::drives::Space;
-use context::{Images, Router, ShardContext, Sharded};
+use context::{Images, LogRateLimiter, Router, ShardContext, Sharded};
 use metadata::{
     Image, LeaderAnnouncement, METADATA_GROUP, NodeId, RaftGroupId, node_of, replica_of,
 };
@@ -39,6 +39,9 @@ const ROUNDS_FULL: u32 = 4;
 const ROUNDS_LAGGING: u32 = 2;
 /// Rounds for which a leader must be fenced before its followers request a leadership transfer.
 const ROUNDS_FENCED: u32 = 4;
+/// Limits the wait after a requested transfer that has failed to 32 rounds.
+const GRANT_DOUBLINGS_MAX: u32 = 5;
+const LAG_LOG_INTERVAL: Duration = Duration::from_secs(10);
 /// How long a stopping node waits for its leadership transfers, and how often it polls.
 const TRANSFER_TIMEOUT: Duration = Duration::from_secs(2);
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
@@ -72,6 +75,21 @@ struct GroupPace {
 struct Pace {
     /// Consecutive checks at which the replica had not reached the previous check's commit index.
     rounds_lagging: u32,
+    /// The requested transfers to the replica in this term, none of which has completed.
+    grants: u32,
+    rounds_until_grant: u32,
+}
+
+impl Pace {
+    /// Counts a requested transfer, unless the previous one is too recent.
+    fn take_grant(&mut self) -> bool {
+        if self.rounds_until_grant > 0 {
+            return false;
+        }
+        self.grants += 1;
+        self.rounds_until_grant = 1 << self.grants.min(GRANT_DOUBLINGS_MAX);
+        true
+    }
 }
 
 /// Transfers the leadership of groups.
@@ -92,6 +110,7 @@ pub struct LeadershipTransfers {
     rounds_full: Cell<u32>,
     /// The number of cuts to other brokers (`health/cuts.rs`), for the nodes that have some.
     cuts: RefCell<BTreeMap<NodeId, usize>>,
+    lag_log: LogRateLimiter,
 }
 
 impl Sharded for LeadershipTransfers {
@@ -121,6 +140,7 @@ impl LeadershipTransfers {
             rounds_fenced: RefCell::default(),
             rounds_full: Cell::new(0),
             cuts: RefCell::default(),
+            lag_log: LogRateLimiter::default(),
         });
         peers.register(&part, async |call: TransferLeadership, it: Rc<Self>| it.serve(call));
         part
@@ -164,13 +184,11 @@ impl LeadershipTransfers {
         }
     }
 
-    /// Whether a group on a full drive should move to `to`. A transfer that cannot complete would
-    /// pause the group's partitions on the other drives too.
+    /// Whether a group on a full drive should move to `to`.
     fn relieves_full_drive(&self, status: &GroupStatus, to: ReplicaId) -> bool {
         let group = status.raft_group;
         self.may_store(status, to)
-            && self.rounds_lagging(group, status.term.0, to) < ROUNDS_LAGGING
-            && self.raft.progress(group).is_some_and(|progress| progress.responds(to))
+            && self.keeps_up(group, to)
             && self.disk.space_of_group(group) >= Space::Full
     }
 
@@ -396,14 +414,34 @@ impl LeadershipTransfers {
         }
     }
 
-    /// Starts a requested transfer if `to` responds and keeps up, which only the leader knows. A
-    /// transfer that cannot complete pauses writes for an election timeout, and requests repeat.
+    /// Starts a requested transfer if `to` keeps up, which only the leader knows. Requests repeat,
+    /// so each transfer that leaves the term unchanged doubles the wait for the next one.
     fn grant(&self, group: RaftGroupId, to: ReplicaId) {
-        let Some(progress) = self.raft.progress(group) else { return };
-        if progress.responds(to) && self.rounds_lagging(group, progress.term.0, to) < ROUNDS_LAGGING
-        {
+        if !self.keeps_up(group, to) {
+            if self.lag_log.is_due(LAG_LOG_INTERVAL) {
+                let node = node_of(to).map(|node| node.0);
+                tracing::info!(%group, node, "not transferring leadership to a lagging replica");
+            }
+            return;
+        }
+        let term = self.raft.progress(group).map(|progress| progress.term.0);
+        let mut paces = self.paces.borrow_mut();
+        let of_group = paces.get_mut(&group).filter(|it| Some(it.term) == term);
+        let pace = of_group.and_then(|it| it.replicas.get_mut(&to));
+        let is_due = pace.is_none_or(Pace::take_grant);
+        drop(paces);
+        if is_due {
             self.transfer(group, to);
         }
+    }
+
+    /// Whether this shard leads `group`, and `to` responds and does not lag. A transfer that cannot
+    /// complete pauses the group's writes for an election timeout.
+    fn keeps_up(&self, group: RaftGroupId, to: ReplicaId) -> bool {
+        self.raft.progress(group).is_some_and(|progress| {
+            progress.responds(to)
+                && self.rounds_lagging(group, progress.term.0, to) < ROUNDS_LAGGING
+        })
     }
 
     fn transfer(&self, group: RaftGroupId, to: ReplicaId) {
@@ -425,6 +463,7 @@ impl LeadershipTransfers {
         for (replica, matched) in &status.matched {
             let pace = of_group.replicas.entry(*replica).or_default();
             pace.rounds_lagging = if matched.0 >= before { 0 } else { pace.rounds_lagging + 1 };
+            pace.rounds_until_grant = pace.rounds_until_grant.saturating_sub(1);
         }
     }
 
@@ -482,7 +521,17 @@ fn transferee(
 
 #[cfg(test)]
 mod tests {
-    use super::takeover_delay;
+    use super::{Pace, takeover_delay};
+
+    #[test]
+    fn the_wait_between_requested_transfers_doubles_up_to_a_limit() {
+        let mut pace = Pace::default();
+        let waits = [(); 6].map(|()| {
+            assert!(pace.take_grant() && !pace.take_grant());
+            std::mem::take(&mut pace.rounds_until_grant)
+        });
+        assert_eq!(waits, [2, 4, 8, 16, 32, 32]);
+    }
 
     #[test]
     fn a_node_in_maintenance_asks_a_rotation_later_both_in_the_isr_and_outside_it() {
