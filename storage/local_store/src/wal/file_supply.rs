@@ -56,6 +56,7 @@ impl Wal {
     /// Releases the frames before `position`, once a checkpoint that replays from there is durable.
     /// Files wholly before it are recycled or deleted in the background.
     pub fn release_before(&self, position: WalPosition) {
+        self.released.set(position);
         let mut state = self.state.borrow_mut();
         let file = position.file.min(state.durable.file);
         state.pool.release_before(file);

@@ -29,7 +29,7 @@ impl WalReader {
 
     /// On a full disk, frees the space for startup by truncating the unused end of a WAL file.
     async fn free_start_bytes(&mut self) -> Result<(), WalError> {
-        if !fs::disk_space(&self.dir).await.is_ok_and(|space| space.available < START_BYTES) {
+        if !self.is_a_copy_full().await {
             return Ok(());
         }
         let end = self.next;
@@ -42,6 +42,18 @@ impl WalReader {
             }
         }
         Ok(())
+    }
+
+    /// A mirror would drop a copy in which a write finds no space.
+    async fn is_a_copy_full(&self) -> bool {
+        let copies = fs::mirror_at(&self.dir).map(|mirror| mirror.copies());
+        for dir in copies.unwrap_or_else(|| vec![self.dir.clone()]) {
+            let space = fs::disk_space(&fs::path_of_copy(&dir)).await;
+            if space.is_ok_and(|space| space.available < START_BYTES) {
+                return true;
+            }
+        }
+        false
     }
 
     async fn shrink_oversized(&mut self, file_bytes: u64) -> Result<(), WalError> {

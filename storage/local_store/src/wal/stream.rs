@@ -41,6 +41,8 @@ pub struct Wal {
     identity: Cell<StreamIdentity>,
     /// The position of this epoch's first frame, which may not be written yet.
     begin: WalPosition,
+    /// A durable checkpoint replays from here.
+    pub(super) released: Cell<WalPosition>,
     pub(super) state: RefCell<State>,
     writing: Cell<bool>,
     may_block: Cell<bool>,
@@ -86,6 +88,7 @@ impl Wal {
             options,
             identity: Cell::new(identity),
             begin: reader.next,
+            released: Cell::new(reader.from),
             state: RefCell::new(state),
             writing: Cell::new(false),
             may_block: Cell::new(true),
@@ -314,10 +317,16 @@ impl Wal {
         self.state.borrow().durable
     }
 
-    /// Whether `offset` of the file with this name lies after the last durable frame.
-    pub fn is_after_end(&self, name: &str, offset: u64) -> bool {
-        let end = self.durable_end();
-        file_number(name).is_some_and(|number| (number, offset) >= (end.file, end.offset))
+    /// Whether no recovery needs the block at `offset` of the file with this name: it lies after the
+    /// last durable frame, or was released. A file's first block identifies the file, and stays.
+    pub fn is_block_unused(&self, name: &str, offset: u64) -> bool {
+        let (start, end) = (self.released.get(), self.durable_end());
+        let block_end = offset + fs::ALIGNMENT as u64;
+        file_number(name).is_some_and(|number| {
+            (number, offset) >= (end.file, end.offset)
+                || number < start.file
+                || (number == start.file && offset > 0 && block_end <= start.offset)
+        })
     }
 
     /// Bytes in files that hold frames which were not released; decides when to checkpoint.

@@ -262,7 +262,7 @@ impl WalCopies {
     async fn add_missing(&self, wanted: &[Arc<Drive>]) -> bool {
         let mut is_complete = !wanted.is_empty();
         let is_unused =
-            |name: &str, pos| self.wal.upgrade().is_some_and(|it| it.is_after_end(name, pos));
+            |name: &str, pos| self.wal.upgrade().is_some_and(|it| it.is_block_unused(name, pos));
         for drive in wanted {
             let dir = stream_dir(&drive.path, self.stream);
             if self.mirror.copies().contains(&dir) {

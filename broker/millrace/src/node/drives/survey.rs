@@ -116,6 +116,12 @@ impl Survey {
                 return Err(self.stream_missing(*stream));
             }
         }
+        // The start that missed a stale drive may have ended before it raised the generation.
+        for copies in newest.values_mut() {
+            if copies.drives.iter().any(|dir| !self.stale.contains(dir)) {
+                copies.drives.retain(|dir| !self.stale.contains(dir));
+            }
+        }
         for (dir, candidate) in &mut self.dirs {
             for (stream, copies) in newest.iter().filter(|(_, it)| !it.drives.contains(dir)) {
                 if let Candidate::Known(_) = candidate

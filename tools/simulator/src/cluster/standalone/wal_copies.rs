@@ -264,6 +264,34 @@ fn a_new_drive_gets_a_copy_of_a_wal_with_unreadable_sectors_after_its_end() {
 }
 
 #[test]
+fn a_start_keeps_the_copy_on_a_drive_that_is_full() {
+    for full in 0..DRIVES.len() {
+        after(None, 1, "a drive is full", async move |run| {
+            run.sole.node.with_disk(|disk| {
+                disk.faults_mut().volumes[full].1 = disk.used_below(DRIVES[full]);
+            });
+            run.assert_starts().await;
+            run.assert_two_current_copies();
+        });
+    }
+}
+
+#[test]
+fn a_new_drive_gets_a_copy_of_a_wal_with_an_unreadable_sector_before_its_checkpoint() {
+    after(None, 1, "the only copy has a bad sector in a released frame", async |run| {
+        let [sick, new] = DRIVES;
+        run.sole.node.with_disk(|disk| {
+            for path in disk.files(&format!("{sick}/*.wal")) {
+                disk.make_unreadable(&path, 4096);
+            }
+            disk.delete(Path::new(new)).and_then(|()| disk.make_dir(new)).unwrap();
+        });
+        run.assert_starts().await;
+        run.assert_two_current_copies();
+    });
+}
+
+#[test]
 fn a_superseded_copy_stays_while_the_current_copy_is_unreadable() {
     after(None, 1, "the current copy is unreadable", async |run| {
         let [current, old] = DRIVES;
