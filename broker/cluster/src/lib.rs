@@ -83,7 +83,7 @@ mod watchdog;
 
 pub use applied_metadata::AppliedMetadata;
 pub use balancing::{Balancer, BalancerReport, MoveReport, operator_holds};
-pub use controller::health::{FULL_DISKS, WAITING_GROUPS};
+pub use controller::health::WAITING_GROUPS;
 pub use controller::{
     LeaderMoveError, MaintenanceError, MaintenanceStatus, MetadataVoters, check_spares_maintenance,
     disable_maintenance, enable_maintenance, move_leader,

@@ -55,13 +55,13 @@ pub(crate) fn is_stalled(node: &NodeContext) -> bool {
 
 impl DiskWatchdog {
     fn check(&mut self) {
+        let drives = self.node.drives.listed();
+        let probes = Vec::from_iter(drives.iter().filter_map(|it| Some(it.probe()?.end_round())));
+        self.findings.publish(&self.node, &drives);
         let Some(image) = self.node.metrics.image().filter(|_| self.node.is_ready()) else {
             return;
         };
-        let drives = self.node.drives.listed();
-        let probes = Vec::from_iter(drives.iter().filter_map(|it| Some(it.probe()?.end_round())));
         let lag = self.node.disk_lag.end_round(&probes);
-        self.findings.publish(&self.node, &drives);
         let is_stalled = (lag >= STALLED_ROUNDS || self.rounds_stalled.is_some())
             && self.is_outrun_by_most(&image);
         if is_stalled != self.rounds_stalled.is_some() {

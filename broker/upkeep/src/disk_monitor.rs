@@ -112,21 +112,15 @@ impl DiskMonitor {
             }
             self.set_space(drive, space);
         }
-        self.report_to_health();
+        self.update_gauges();
         self.ballast.grow_if_due();
     }
 
     /// On shard 0, which alone sets the metrics: the node's metrics are sums over its shards.
-    fn report_to_health(&self) {
-        let node = &self.shard.node;
-        let full = node.drives.online().into_iter().filter(|drive| drive.is_full());
-        let dirs: Vec<String> = full.map(|drive| drive.path.display().to_string()).collect();
-        self.shard.metrics.disk_full.set(u64::from(!dirs.is_empty()));
-        self.shard.metrics.log_dirs_full.set(dirs.len() as u64);
-        let message = (!dirs.is_empty()).then(|| {
-            format!("drives with less free space than their reserve: {}", dirs.join(", "))
-        });
-        node.problems.set(cluster::FULL_DISKS, &node.node_id().0.to_string(), message);
+    fn update_gauges(&self) {
+        let full = self.shard.node.drives.online().iter().filter(|drive| drive.is_full()).count();
+        self.shard.metrics.disk_full.set(u64::from(full > 0));
+        self.shard.metrics.log_dirs_full.set(full as u64);
     }
 
     fn set_space(self: &Rc<Self>, drive: &Drive, space: Space) {
@@ -172,7 +166,7 @@ impl DiskMonitor {
             }
             self.set_space(drive, Space::Scarce);
         }
-        self.report_to_health();
+        self.update_gauges();
         if blocks_flush && self.shard.node.drives.online().iter().any(|drive| !drive.is_full()) {
             self.ballast.spawn(Class::Latency, async |it: Rc<Ballast>| _ = it.release().await);
         }

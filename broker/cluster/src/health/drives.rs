@@ -10,7 +10,6 @@ use std::sync::Arc;
 use context::drives::{Drive, DriveCondition};
 use context::{DiskLag, NodeContext};
 use controller::health::{FAILED_DISKS, FULL_DISKS, SLOW_DISKS, STALLED_DISKS};
-use metadata::METADATA_SHARD;
 
 const MISSING_WAL_COPIES: &str = "missing-wal-copies";
 
@@ -23,12 +22,10 @@ pub(crate) struct DriveFindings {
 impl DriveFindings {
     /// Updates the node's problems and warnings.
     pub fn publish(&mut self, node: &NodeContext, drives: &[Arc<Drive>]) {
-        let shards = &node.metrics.shards;
-        let is_sole_full = drives.len() == 1 && shards[METADATA_SHARD.index()].disk_full.get() > 0;
         for drive in drives {
             let (path, condition) = (drive.path.to_string_lossy(), drive.condition());
             let is = |it| condition == Some(it);
-            let is_full = drive.is_online() && (drive.is_full() || is_sole_full);
+            let is_full = drive.is_online() && drive.is_full();
             for (list, kind, applies, text) in [
                 (&node.problems, STALLED_DISKS, is(DriveCondition::Hung), "completes no writes"),
                 (&node.problems, FAILED_DISKS, is(DriveCondition::Failed), "has failed"),
@@ -44,7 +41,8 @@ impl DriveFindings {
             }
             self.log_change(drive, is(DriveCondition::Hung));
         }
-        let missing: u64 = shards.iter().map(|shard| shard.wal_copies_missing.get()).sum();
+        let missing: u64 =
+            node.metrics.shards.iter().map(|shard| shard.wal_copies_missing.get()).sum();
         let warning = (missing > 0).then(|| {
             format!(
                 "its WALs lack {missing} of their copies, so one more failed drive may stop the \

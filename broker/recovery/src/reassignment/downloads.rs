@@ -15,8 +15,7 @@ use context::{Images, LogRateLimiter};
 use metadata::PartitionId;
 use record::BatchHeader;
 use replica::{
-    Checkpointer, Obsolete, Partition, Partitions, ReassignedReplicas, ReplicaShard,
-    Salvager,
+    Checkpointer, Obsolete, Partition, Partitions, ReassignedReplicas, ReplicaShard, Salvager,
 };
 use runtime::sync::Semaphore;
 use runtime::time::{Instant, sleep};

@@ -76,6 +76,10 @@ struct Checks {
 
 impl Checks {
     async fn run(&mut self, files: &ProbeFiles) {
+        // One of several drives goes offline for a fault, which must last until the monitor sees it.
+        if self.sole_wal.is_none() && self.status.fault().is_some() {
+            return;
+        }
         let writes = self.is_write_due();
         self.status.begin_check();
         let mut checked = self.check_identity(files).await;
