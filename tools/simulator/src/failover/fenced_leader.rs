@@ -1,6 +1,7 @@
 //! A leader that is cut off from the metadata leader keeps writing until a follower can take over.
 
 use super::busy::create_on;
+use super::sick_disks::within;
 use super::{RETRY_PAUSE, STEP_TIMEOUT, on_nodes};
 use runtime::time::{Instant, sleep};
 use std::time::Duration;
@@ -38,7 +39,13 @@ fn a_follower_on_a_slow_link_pauses_no_writes_and_takes_over_once_it_has_caught_
         assert_eq!(paused, Duration::ZERO);
 
         set_distance(Duration::from_micros(50));
-        sleep(STEP_TIMEOUT).await;
-        assert_eq!(trio.next_leader(None).await, lagging);
+        let leads = || {
+            let image = image(lagging);
+            image.placement(image.topic("t").unwrap(), 0).unwrap().leader == Some(image.node)
+        };
+        within(STEP_TIMEOUT, Instant::now(), "it takes over", leads).await;
+        // `min.insync.replicas` needs one of the fenced replicas.
+        trio.world.heal_all();
+        assert_eq!(trio.next_leader(Some(leader)).await, lagging);
     });
 }

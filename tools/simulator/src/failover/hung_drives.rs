@@ -77,13 +77,16 @@ impl Trio {
 
 fn hang_one_of_three_drives(has_wal: bool, is_busy: bool) {
     on_cluster(1, THREE_DRIVES, async move |trio| {
-        let (sick, _) = trio.connect_to_leader().await;
         // A file keeps the device that it was opened on.
-        trio.nodes[sick].kill();
-        trio.give_each_drive_a_device(sick);
-        trio.start(sick);
+        for index in 0..3 {
+            trio.nodes[index].kill();
+            trio.nodes[index].ended().await;
+            trio.give_each_drive_a_device(index);
+            trio.start(index);
+            trio.settle().await;
+        }
+        let (sick, _) = trio.connect_to_leader().await;
         trio.settle().await;
-        super::busy::create_on(&trio, "led", 1, "standard", &rotated(sick)).await;
         let (other, id) = ((sick + 1) % 3, trio.context(sick).node_id());
         let image = || trio.context(other).metrics.image().unwrap();
         let leads = || image().groups.values().any(|group| group.leader == Some(id));
@@ -103,10 +106,6 @@ fn hang_one_of_three_drives(has_wal: bool, is_busy: bool) {
         trio.settle().await;
         trio.wait_until_healthy().await;
     });
-}
-
-fn rotated(first: usize) -> [i32; 3] {
-    [0, 1, 2].map(|step| (first as i32 + step) % 3)
 }
 
 #[test]
