@@ -7,10 +7,12 @@ use std::process::Command;
 
 use client::{Client, LogDir, LogDirs};
 use protocol::messages::MetadataRequest;
+use record::BatchBuilder;
 
 use crate::node::place::{Place, connect, create, places, read, voters, wait_in_sync, write};
 use crate::node::process::binary;
 use crate::node::requests::{alter_broker, batch, fetch, produce};
+use crate::node::segments::metric;
 use crate::node::{Node, eventually};
 
 pub fn drive(place: &Place, name: char) -> PathBuf {
@@ -185,11 +187,22 @@ fn discarding_a_lost_drive_skips_the_large_batch_that_a_restored_stray_lacks() {
     );
 
     without_checkpoints.args(["--set", "millrace.checkpoint.interval.ms=3600000"]);
+    let metrics = place.metrics_address();
+    without_checkpoints.args(["--set", &format!("millrace.metrics.listen={metrics}")]);
     let node = Node::run(without_checkpoints);
-    assert_eq!(produce(&mut node.connect(), "t", index..index + 1, &batch(500_000, None)), [0]);
+    // The first batches after a start may go to the WAL, and survive. They read as the number 0.
+    let mut zeros = BatchBuilder::new();
+    zeros.push(1_000, None, Some(&[b'0'; 500_000]), &[]).unwrap();
+    let zeros = zeros.finish().unwrap();
+    eventually("an extent", || {
+        assert_eq!(produce(&mut node.connect(), "t", index..index + 1, zeros), [0]);
+        (metric(&metrics, "produce_extents_total") > 0.0).then_some(())
+    });
     node.kill();
     fs::remove_dir_all(drive(place, 'a')).unwrap();
-    let (node, log) = Node::run_listening(command(place, "", "ab"));
+    let mut verbose = command(place, "", "ab");
+    verbose.args(["--set", "millrace.log.level=info"]);
+    let (node, log) = Node::run_listening(verbose);
     wait_offline(place, &lost);
     fs::create_dir(drive(place, 'a')).unwrap();
     log.wait_for("no other replica has them");

@@ -54,6 +54,10 @@ impl Place {
         self.member().address.to_string()
     }
 
+    pub fn metrics_address(&self) -> String {
+        self.member().http().to_string()
+    }
+
     pub fn file(&self, quorum: &str) -> PathBuf {
         let member = self.member();
         let properties = member.properties(quorum)
