@@ -271,6 +271,25 @@ pub const ALL: &[RegressionSeed] = &[
         Feature::Watermarks,
         Feature::Complete,
     ]),
+    nodes(1798943015, "a cancelled reassignment kept the old directory of a relocation").with(&[
+        Feature::TopicCopy,
+        Feature::Scrubber,
+        Feature::FailingPartition,
+        Feature::LaggingReplica,
+        Feature::Transactions,
+        Feature::Balancing,
+        Feature::Drives,
+        Feature::DriveSnapshot,
+        Feature::Backup,
+        Feature::ConnectionMoves,
+        Feature::Extents,
+        Feature::HungNodes,
+        Feature::Classes,
+        Feature::Progress,
+        Feature::Isr,
+        Feature::Watermarks,
+        Feature::Complete,
+    ]),
 ];
 
 impl RegressionSeed {

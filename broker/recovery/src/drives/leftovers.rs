@@ -156,10 +156,13 @@ impl Leftovers {
     pub(crate) async fn delete_due(self: &Rc<Self>) {
         let mut noted = self.noted.take();
         noted.retain(|(_, drive)| drive.is_online());
-        let is_offline =
-            |id: PartitionId| self.partitions.get(id).is_some_and(|it| it.is_offline());
+        // A replica that is being added again may use the directory, unless that is cancelled.
+        let must_wait = |id: PartitionId| match self.partitions.get(id) {
+            Some(partition) => partition.is_offline(),
+            None => self.is_being_added(id),
+        };
         let (waiting, due): (Vec<_>, Vec<_>) =
-            noted.into_iter().partition(|(id, _)| is_offline(*id));
+            noted.into_iter().partition(|(id, _)| must_wait(*id));
         self.noted.borrow_mut().extend(waiting);
         if due.is_empty() {
             return;
@@ -223,18 +226,21 @@ impl Leftovers {
             self.send_to(placement.shard, move |there| there.note(id, drive));
             return Ok(());
         }
-        if image.is_adding_replica(id, image.node) {
-            return Ok(());
-        }
         // The name of a deleted topic is unknown, so its directory is found by its owner.
         let listed = fs::read_dir(&drive.path).await.unwrap_or_default().into_iter();
         let named =
             listed.filter(|it| partition_of(&it.name).is_some_and(|(_, index)| index == id.index));
         let dirs: Vec<_> = named.map(|entry| (drive.path.join(entry.name), id.topic.0)).collect();
-        if self.images.current().is_adding_replica(id, image.node) {
+        if image.is_adding_replica(id, image.node) || self.is_being_added(id) {
+            self.note(id, drive.clone());
             return Ok(());
         }
         self.log_store.rename_topic_dirs(&dirs, RenameReason::deletion(Orphan)).await.map(drop)
+    }
+
+    fn is_being_added(&self, id: PartitionId) -> bool {
+        let image = self.images.current();
+        image.is_adding_replica(id, image.node)
     }
 }
 
