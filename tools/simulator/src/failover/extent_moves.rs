@@ -158,7 +158,10 @@ impl Change {
 
     /// Repeats the change on each node in turn, with a later power cut each time, until it ends first.
     fn cut_power_throughout(self) {
-        let stride = crash_stride(STRIDE);
+        self.cut_power_at_every(crash_stride(STRIDE));
+    }
+
+    fn cut_power_at_every(self, stride: usize) {
         on_cluster(1, TWO_DRIVES, async move |trio| {
             for round in 0.. {
                 let (index, operation) = (round % 3, (1 + round * stride) as u64);
@@ -183,8 +186,9 @@ impl Change {
 
 #[test]
 fn a_power_cut_in_the_creation_of_a_partition_loses_no_run() {
-    let scenario = || Change::Creation.cut_power_throughout();
-    scenario();
+    Change::Creation.cut_power_throughout();
+    // Only a few operations lie between the first extent and the checkpoint.
+    let scenario = || Change::Creation.cut_power_at_every(1);
     assert_caught(Mutant::ExtentBeforeDriveCheckpoint, LOST, scenario);
 }
 
