@@ -25,6 +25,7 @@ use runtime::task::Class;
 use runtime::time::{Instant, sleep};
 use serde::{Deserialize, Serialize};
 
+use crate::follower_paces::FollowerPaces;
 use crate::methods::Method;
 use crate::peers::{PeerCall, Peers};
 
@@ -39,8 +40,6 @@ const ROUNDS_FULL: u32 = 4;
 const ROUNDS_LAGGING: u32 = 2;
 /// Rounds for which a leader must be fenced before its followers request a leadership transfer.
 const ROUNDS_FENCED: u32 = 4;
-/// Limits the wait after a requested transfer that has failed to 32 rounds.
-const GRANT_DOUBLINGS_MAX: u32 = 5;
 const LAG_LOG_INTERVAL: Duration = Duration::from_secs(10);
 /// How long a stopping node waits for its leadership transfers, and how often it polls.
 const TRANSFER_TIMEOUT: Duration = Duration::from_secs(2);
@@ -62,36 +61,6 @@ impl PeerCall for TransferLeadership {
     type Response = ();
 }
 
-/// How well the replicas of a group keep up with its commits; used to choose a leader.
-struct GroupPace {
-    term: u64,
-    /// The commit index at the last check.
-    committed: u64,
-    replicas: BTreeMap<ReplicaId, Pace>,
-}
-
-/// How well one replica keeps up with the commit index.
-#[derive(Default)]
-struct Pace {
-    /// Consecutive checks at which the replica had not reached the previous check's commit index.
-    rounds_lagging: u32,
-    /// The requested transfers to the replica in this term, none of which has completed.
-    grants: u32,
-    rounds_until_grant: u32,
-}
-
-impl Pace {
-    /// Counts a requested transfer, unless the previous one is too recent.
-    fn take_grant(&mut self) -> bool {
-        if self.rounds_until_grant > 0 {
-            return false;
-        }
-        self.grants += 1;
-        self.rounds_until_grant = 1 << self.grants.min(GRANT_DOUBLINGS_MAX);
-        true
-    }
-}
-
 /// Transfers the leadership of groups.
 pub struct LeadershipTransfers {
     shard: ShardContext,
@@ -100,8 +69,7 @@ pub struct LeadershipTransfers {
     peers: Rc<Peers>,
     disk: Rc<DiskState>,
     leadership: Rc<LeaderTracker>,
-    /// Follower progress of each group that this shard leads.
-    paces: RefCell<BTreeMap<RaftGroupId, GroupPace>>,
+    paces: FollowerPaces,
     /// The preferred leader of a group that this shard leads, and for how many rounds it has been in
     /// sync.
     rounds_in_sync: RefCell<BTreeMap<RaftGroupId, (NodeId, u32)>>,
@@ -135,7 +103,7 @@ impl LeadershipTransfers {
             peers: peers.clone(),
             disk: disk.clone(),
             leadership: leadership.clone(),
-            paces: RefCell::default(),
+            paces: FollowerPaces::default(),
             rounds_in_sync: RefCell::default(),
             rounds_fenced: RefCell::default(),
             rounds_full: Cell::new(0),
@@ -171,7 +139,7 @@ impl LeadershipTransfers {
             let faster = || progress.members.iter().filter(is_faster);
             2 * faster().count() > status.membership.voters.len()
                 && faster().any(|member| member.replica == to)
-                && self.rounds_lagging(status.raft_group, status.term.0, to) == 0
+                && self.paces.rounds_lagging(status.raft_group, status.term.0, to) == 0
                 && (status.raft_group == METADATA_GROUP || self.may_store(status, to))
                 && !is_in_maintenance(&image, to)
         };
@@ -230,7 +198,7 @@ impl LeadershipTransfers {
     fn can_lead(&self, image: &Image, announced: &LeaderAnnouncement, node: NodeId) -> bool {
         let group = RaftGroupId(announced.group);
         announced.isr.as_ref().is_none_or(|isr| isr.contains(&node))
-            && self.rounds_lagging(group, announced.term, replica_of(node)) < ROUNDS_LAGGING
+            && self.paces.rounds_lagging(group, announced.term, replica_of(node)) < ROUNDS_LAGGING
             && image.offline.count(group, node) <= image.offline.count(group, image.node)
             && image.is_live(node)
             && self.disk.has_space_to_lead(node, group)
@@ -424,13 +392,7 @@ impl LeadershipTransfers {
             }
             return;
         }
-        let term = self.raft.progress(group).map(|progress| progress.term.0);
-        let mut paces = self.paces.borrow_mut();
-        let of_group = paces.get_mut(&group).filter(|it| Some(it.term) == term);
-        let pace = of_group.and_then(|it| it.replicas.get_mut(&to));
-        let is_due = pace.is_none_or(Pace::take_grant);
-        drop(paces);
-        if is_due {
+        if self.raft.progress(group).is_some_and(|it| self.paces.take_grant(group, it.term.0, to)) {
             self.transfer(group, to);
         }
     }
@@ -440,7 +402,7 @@ impl LeadershipTransfers {
     fn keeps_up(&self, group: RaftGroupId, to: ReplicaId) -> bool {
         self.raft.progress(group).is_some_and(|progress| {
             progress.responds(to)
-                && self.rounds_lagging(group, progress.term.0, to) < ROUNDS_LAGGING
+                && self.paces.rounds_lagging(group, progress.term.0, to) < ROUNDS_LAGGING
         })
     }
 
@@ -450,29 +412,9 @@ impl LeadershipTransfers {
         }
     }
 
-    /// Counts one round for each replica that lacks what was committed at the previous one.
+    /// Counts one round for each follower of a group that this shard leads.
     pub(crate) fn note_pace(&self, status: &GroupStatus) {
-        let mut seen = self.paces.borrow_mut();
-        let (term, committed) = (status.term.0, status.committed.0);
-        let new = || GroupPace { term, committed, replicas: BTreeMap::new() };
-        let of_group = seen.entry(status.raft_group).or_insert_with(new);
-        if of_group.term != term {
-            *of_group = new();
-        }
-        let before = std::mem::replace(&mut of_group.committed, committed);
-        for (replica, matched) in &status.matched {
-            let pace = of_group.replicas.entry(*replica).or_default();
-            pace.rounds_lagging = if matched.0 >= before { 0 } else { pace.rounds_lagging + 1 };
-            pace.rounds_until_grant = pace.rounds_until_grant.saturating_sub(1);
-        }
-    }
-
-    /// For how many rounds a replica has lacked the previous round's committed entries, in a group
-    /// that this shard leads.
-    fn rounds_lagging(&self, group: RaftGroupId, term: u64, replica: ReplicaId) -> u32 {
-        let seen = self.paces.borrow();
-        let seen = seen.get(&group).filter(|seen| seen.term == term);
-        seen.and_then(|seen| seen.replicas.get(&replica)).map_or(0, |pace| pace.rounds_lagging)
+        self.paces.count_round(status);
     }
 }
 
@@ -521,17 +463,7 @@ fn transferee(
 
 #[cfg(test)]
 mod tests {
-    use super::{Pace, takeover_delay};
-
-    #[test]
-    fn the_wait_between_requested_transfers_doubles_up_to_a_limit() {
-        let mut pace = Pace::default();
-        let waits = [(); 6].map(|()| {
-            assert!(pace.take_grant() && !pace.take_grant());
-            std::mem::take(&mut pace.rounds_until_grant)
-        });
-        assert_eq!(waits, [2, 4, 8, 16, 32, 32]);
-    }
+    use super::takeover_delay;
 
     #[test]
     fn a_node_in_maintenance_asks_a_rotation_later_both_in_the_isr_and_outside_it() {

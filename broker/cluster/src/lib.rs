@@ -19,7 +19,7 @@
 //! - `metadata_writer.rs`, `applied_metadata.rs`: changing the metadata, and its newest image;
 //! - `leases.rs`: how a node that does not lead the metadata group changes metadata;
 //! - `leaders.rs`, `leader_announcer.rs`, `leader_relay.rs`: leadership announcements;
-//! - `leadership_transfers.rs`: who should lead a group;
+//! - `leadership_transfers.rs`, `follower_paces.rs`: who should lead a group;
 //! - `isr.rs`, `isr_monitor.rs`: which replicas are in sync; `leader_silence.rs`: leaders that
 //!   stopped announcing;
 //! - `replica_reads.rs`: the call that reads from another replica;
@@ -43,6 +43,7 @@ mod discovery;
 mod disk_progress;
 mod entry_admission;
 mod exclusion;
+mod follower_paces;
 mod formation;
 mod founding;
 mod given_up;
