@@ -203,6 +203,6 @@ async fn inspect(drive: &Path, stream: u16) -> io::Result<WalCopy> {
 }
 
 /// The comparison would make up for a generation that was not raised.
-fn is_comparison_off() -> bool {
+pub(super) fn is_comparison_off() -> bool {
     Mutant::FirstWalCopyWins.is_on() || Mutant::StaleWalCopyStaysCurrent.is_on()
 }

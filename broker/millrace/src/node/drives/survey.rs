@@ -9,7 +9,7 @@ use context::drives::{Drive, DriveState, Drives, Manifest};
 use context::{DataDirError, Formation, data_dir, stream_dir};
 use runtime::fs::{self, File, OpenOptions};
 
-use super::copy_choice::{CopyChoice, Superseded, check_superseded};
+use super::copy_choice::{CopyChoice, Superseded, check_superseded, is_comparison_off};
 use super::inspection::{Candidate, Content, inspect};
 use crate::node::boot::BootError;
 
@@ -117,7 +117,7 @@ impl Survey {
             }
         }
         // The start that missed a stale drive may have ended before it raised the generation.
-        for copies in newest.values_mut() {
+        for copies in newest.values_mut().filter(|_| !is_comparison_off()) {
             if copies.drives.iter().any(|dir| !self.stale.contains(dir)) {
                 copies.drives.retain(|dir| !self.stale.contains(dir));
             }
