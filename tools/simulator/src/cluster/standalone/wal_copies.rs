@@ -265,10 +265,10 @@ fn a_new_drive_gets_a_copy_of_a_wal_with_unreadable_sectors_after_its_end() {
 
 #[test]
 fn a_start_keeps_the_copy_on_a_drive_that_is_full() {
-    for full in 0..DRIVES.len() {
+    for (index, full) in DRIVES.into_iter().enumerate() {
         after(None, 1, "a drive is full", async move |run| {
             run.sole.node.with_disk(|disk| {
-                disk.faults_mut().volumes[full].1 = disk.used_below(DRIVES[full]);
+                disk.faults_mut().volumes[index].1 = disk.used_below(full);
             });
             run.assert_starts().await;
             run.assert_two_current_copies();
