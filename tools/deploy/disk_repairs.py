@@ -68,6 +68,9 @@ def full_disk(page: Runbook, cluster: Cluster) -> Iterator[str]:
     orders = orders_with_old_records(cluster)
     disk, first_recent = cluster.nodes[1].disk_of("orders-0"), len(orders.records)
     disk.fill(MIB)
+    # On a full drive, the node removes the files of the deleted topics at once.
+    eventually(lambda: expect(list(cluster.nodes[1].directory("orders-0").parent.glob("*-delete")), []))
+    disk.fill(MIB)
     orders.write_segments(3)
     cluster.await_problem("full-disks")
     free(disk, orders, first_recent)

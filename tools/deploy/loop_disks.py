@@ -47,7 +47,11 @@ class Disk:
 
     def fill(self, free_bytes: int) -> None:
         """Takes all other space, as another program would."""
-        run("fallocate", "--length", str(self.free_bytes() - free_bytes), self.path / "filler")
+        filler = self.path / "filler"
+        filler.touch()
+        length = self.free_bytes() - free_bytes
+        if length > 0:
+            run("fallocate", "--offset", str(filler.stat().st_size), "--length", str(length), filler)
 
     def remove_filler(self) -> None:
         (self.path / "filler").unlink()
