@@ -120,7 +120,8 @@ impl LeadershipTransfers {
         let rounds = self.rounds_full.get();
         self.rounds_full.set(if has_shortage { rounds + 1 } else { 0 });
         if has_shortage && rounds.is_multiple_of(ROUNDS_FULL) {
-            self.transfer_led_groups(image, statuses, |it, to| self.relieves_full_drive(it, to));
+            let may = |it: &GroupStatus, to| self.relieves_full_drive(image, it, to);
+            self.transfer_led_groups(image, statuses, may);
         }
         self.replace_fenced_leaders(image, statuses);
         // A group that waits for metadata here serves no clients, even if Raft is healthy.
@@ -152,10 +153,13 @@ impl LeadershipTransfers {
         }
     }
 
-    /// Whether a group on a full drive should move to `to`.
-    fn relieves_full_drive(&self, status: &GroupStatus, to: ReplicaId) -> bool {
+    /// Whether a group on a full drive should move to `to`. A full leader still serves reads and
+    /// deletions, which a leader with an offline replica would not.
+    fn relieves_full_drive(&self, image: &Image, status: &GroupStatus, to: ReplicaId) -> bool {
         let group = status.raft_group;
+        let offline = |node| image.offline.count(group, node);
         self.may_store(status, to)
+            && node_of(to).is_some_and(|node| offline(node) <= offline(image.node))
             && self.keeps_up(group, to)
             && self.disk.space_of_group(group) >= Space::Full
     }

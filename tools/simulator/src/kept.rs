@@ -290,6 +290,14 @@ pub const ALL: &[RegressionSeed] = &[
         Feature::Watermarks,
         Feature::Complete,
     ]),
+    nodes(1798947055, "a full leader gave its group to a node whose replica was offline").with(&[
+        Feature::Drives,
+        Feature::FullDisks,
+        Feature::Progress,
+        Feature::Isr,
+        Feature::Watermarks,
+        Feature::Complete,
+    ]),
 ];
 
 impl RegressionSeed {

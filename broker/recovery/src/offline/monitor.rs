@@ -8,7 +8,6 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use cluster::{CheckpointedEnds, ClusterShard, Peers};
-use context::drives::Space;
 use context::{Images, ShardContext};
 use futures_util::future::join_all;
 use metadata::{Image, NodeId, OfflineSet, PartitionId, RaftGroupId, replica_of};
@@ -212,13 +211,10 @@ impl ReplicaObserver for OfflineMonitor {
 /// The voter that should lead `group` because it has fewer offline replicas in it.
 ///
 /// While there is one, the offline partitions have no leader (`Image::serving_leader`), not even
-/// for the deletions that would free space. So a voter without space is better than none, unless it
-/// is full and would hand the group back to this node.
+/// for the deletions that would free space. So a voter without space is better than none.
 fn successor(image: &Image, disk: &DiskState, group: RaftGroupId) -> Option<NodeId> {
-    let is_full = disk.space_of_group(group) >= Space::Full;
-    let would_keep = |node| is_full || !disk.is_full_on(node, group);
     let with_space = image.better_leader_among(group, |node| disk.has_space_to_lead(node, group));
-    with_space.or_else(|| image.better_leader_among(group, would_keep))
+    with_space.or_else(|| image.better_leader_among(group, |_| true))
 }
 
 /// Leaves out partitions that are being reassigned to this node: it is not their replica yet.
@@ -239,6 +235,7 @@ fn stored_elsewhere(ends: &[i64], replicas: usize) -> Option<i64> {
 mod tests {
     use std::sync::Arc;
 
+    use context::drives::Space;
     use metadata::{LeaderAnnouncement, MetadataRecord};
     use replica::DiskReport;
     use replica::fixture::{TOPIC, on_a_shard};
@@ -277,7 +274,7 @@ mod tests {
             assert_eq!(chosen(true, [DiskReport::Full, DiskReport::Free]), Some(3));
             assert_eq!(chosen(true, [DiskReport::Full, DiskReport::Full]), Some(2));
             assert_eq!(chosen(false, [DiskReport::Full, DiskReport::NearlyFull]), Some(3));
-            assert_eq!(chosen(false, [DiskReport::Full; 2]), None, "it would be handed back");
+            assert_eq!(chosen(false, [DiskReport::Full; 2]), Some(2), "it serves reads");
         });
     }
 

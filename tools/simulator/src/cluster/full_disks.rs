@@ -61,9 +61,13 @@ pub async fn fill_from_outside(cluster: &Rc<Cluster>) -> Result<(), String> {
     }
     sleep(NOTICED).await;
     let mut client = Client::new(cluster);
-    let before = PartitionView::from_leader(&mut client, &at).await;
+    let mut view = async || {
+        let view = timeout(OPERATION_TIMEOUT, PartitionView::from_leader(&mut client, &at)).await;
+        view.map_err(|_| format!("{at:?} has no leader on full disks"))
+    };
+    let before = view().await?;
     sleep(OBSERVATION).await;
-    let after = PartitionView::from_leader(&mut client, &at).await;
+    let after = view().await?;
     let changes = after.leader_epoch - before.leader_epoch;
     if changes > LEADER_CHANGES_MAX {
         return Err(format!("{at:?} changed its leader {changes} times on full disks"));
