@@ -214,7 +214,9 @@ impl ReplicaObserver for OfflineMonitor {
 /// for the deletions that would free space. So a voter without space is better than none.
 fn successor(image: &Image, disk: &DiskState, group: RaftGroupId) -> Option<NodeId> {
     let with_space = image.better_leader_among(group, |node| disk.has_space_to_lead(node, group));
-    with_space.or_else(|| image.better_leader_among(group, |_| true))
+    with_space
+        .or_else(|| image.better_leader_among(group, |node| !disk.is_full_on(node, group)))
+        .or_else(|| image.better_leader_among(group, |_| true))
 }
 
 /// Leaves out partitions that are being reassigned to this node: it is not their replica yet.
