@@ -109,10 +109,10 @@ impl Holes {
         self.within_log().any(|hole| hole.start.max(offsets.start) < hole.end.min(offsets.end))
     }
 
-    /// The base offset of a segment that compaction cannot pass.
+    /// The base offset of the first segment that compaction cannot pass.
     pub fn first_uncleanable(&self) -> Option<i64> {
-        let mut segments = self.of(HoleKind::Placeholder).chain(self.of(HoleKind::Uncleanable));
-        segments.next().map(|offsets| offsets.start)
+        let segments = self.of(HoleKind::Placeholder).chain(self.of(HoleKind::Uncleanable));
+        segments.map(|offsets| offsets.start).min()
     }
 
     /// The base offsets of the segments whose repair no failed read or lost range has to request.
@@ -162,5 +162,16 @@ impl Log {
             self.lock_prepared().await?;
         }
         Ok(self.known_holes())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_placeholder_does_not_hide_an_earlier_uncleanable_segment() {
+        let holes = vec![(HoleKind::Placeholder, 20..30), (HoleKind::Uncleanable, 0..10)];
+        assert_eq!(Holes { holes, log_start_offset: 0 }.first_uncleanable(), Some(0));
     }
 }
