@@ -157,9 +157,8 @@ impl LeadershipTransfers {
     /// deletions, which a leader with an offline replica would not.
     fn relieves_full_drive(&self, image: &Image, status: &GroupStatus, to: ReplicaId) -> bool {
         let group = status.raft_group;
-        let offline = |node| image.offline.count(group, node);
-        self.may_store(status, to)
-            && node_of(to).is_some_and(|node| offline(node) <= offline(image.node))
+        group != METADATA_GROUP
+            && node_of(to).is_some_and(|node| self.has_storage_to_lead(image, group, node))
             && self.keeps_up(group, to)
             && self.disk.space_of_group(group) >= Space::Full
     }
@@ -203,8 +202,13 @@ impl LeadershipTransfers {
         let group = RaftGroupId(announced.group);
         announced.isr.as_ref().is_none_or(|isr| isr.contains(&node))
             && self.paces.rounds_lagging(group, announced.term, replica_of(node)) < ROUNDS_LAGGING
-            && image.offline.count(group, node) <= image.offline.count(group, image.node)
             && image.is_live(node)
+            && self.has_storage_to_lead(image, group, node)
+    }
+
+    /// Whether `node` has disk space for a data group, and no more offline replicas than this node.
+    fn has_storage_to_lead(&self, image: &Image, group: RaftGroupId, node: NodeId) -> bool {
+        image.offline.count(group, node) <= image.offline.count(group, image.node)
             && self.disk.has_space_to_lead(node, group)
     }
 

@@ -102,8 +102,9 @@ impl ElectionClock {
         tick <= FAST_TIMEOUTS_MAX * self.timeout_ticks || tick.is_multiple_of(self.divisor * factor)
     }
 
-    /// The factor for the default timeout at this leaderless tick. A term begins only after a
-    /// majority has granted a pre-vote, so a group that merely lacks a majority does not back off.
+    /// The factor for the default timeout at this leaderless tick, which counts from 1; a leader
+    /// ends the backoff. A term begins only after a majority has granted a pre-vote, so a group
+    /// that merely lacks a majority does not back off.
     fn backoff_factor(&mut self, term: Term, tick: usize) -> usize {
         let (newest, began) = self.backoff_term;
         if tick == 0 || tick > began + BACKOFF_RESET_TIMEOUTS * self.default_ticks() {
