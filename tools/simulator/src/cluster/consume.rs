@@ -185,9 +185,12 @@ impl Reader {
         if response.error_code != 0 {
             cluster.end(op, Outcome::Fail);
             match self.preferred.remove(at) {
-                // The follower may be lagging, so go back to the leader.
-                Some(_) => cluster.mark("a fetch from a follower was rejected"),
-                None => self.handle_error(at, offset, response.error_code).await,
+                // The follower may be lagging, so go back to the leader. Lag is no excuse for
+                // reporting records as corrupt that another replica has.
+                Some(_) if error != Some(ErrorCode::CorruptMessage) => {
+                    cluster.mark("a fetch from a follower was rejected");
+                }
+                Some(_) | None => self.handle_error(at, offset, response.error_code).await,
             }
             sleep(RETRY_PAUSE).await;
             return None;
