@@ -115,7 +115,7 @@ fn messages_and_calls_keep_their_numbers() {
          30=TransferLeadership 31=Quorum 32=ChangeVoters \
          33=SurveyMetadata 34=SalvageMetadata 35=GiveUp 36=RebuildQuorum \
          44=SpaceReport 45=DiskReport 46=DiskLag \
-         50=OfflineReplicas 51=CheckpointedEnds 53=LostRanges 54=SurveyRun \
+         50=OfflineReplicas 51=CheckpointedEnds 53=LostRanges 54=SurveyRun 55=FirstInStrays \
          90=FormatSupport 100=VerifyPartitions 101=WriteMarkers 102=WriteMarkersFrom \
          103=ListOpenTransactions 104=TraceMarkers 105=SurveyCoordinators 106=ReadHistories \
          107=AppendMarkers 108=RetireTransactionalIds \

@@ -96,6 +96,8 @@ methods! {
     LostRanges = 53,
     /// What a voter has of a run that the caller has lost.
     SurveyRun = 54,
+    /// What a node's strays have of the records that all replicas have lost.
+    FirstInStrays = 55,
     /// The format versions that a node supports.
     FormatSupport = 90,
     /// Checks that partitions belong to a transaction.

@@ -7,12 +7,10 @@ use std::process::Command;
 
 use client::{Client, LogDir, LogDirs};
 use protocol::messages::MetadataRequest;
-use record::BatchBuilder;
 
 use crate::node::place::{Place, connect, create, places, read, voters, wait_in_sync, write};
 use crate::node::process::binary;
 use crate::node::requests::{alter_broker, batch, fetch, produce};
-use crate::node::segments::metric;
 use crate::node::{Node, eventually};
 
 pub fn drive(place: &Place, name: char) -> PathBuf {
@@ -143,73 +141,6 @@ fn a_single_node_keeps_the_partitions_of_a_lost_drive_offline_and_serves_the_res
     alter_broker(&node, "1", "millrace.log.dirs.discard.lost", "true");
     wait_offline(place, &BTreeSet::new());
     assert!(read(place, "t").len() < 20);
-}
-
-#[test]
-fn discarding_a_lost_drive_keeps_the_records_that_a_restored_stray_has() {
-    let dir = tempfile::tempdir().unwrap();
-    let place = &places(dir.path(), &[1])[0];
-    let node = Node::run(command(place, "", "ab"));
-    create(place, "t", 2, 1);
-    write(place, "t", 0..20);
-    let lost = partitions_on(place, 'a');
-    assert!(node.stop().success());
-
-    let name = format!("t-{}", lost.first().unwrap());
-    let stray = drive(place, 'b').join(format!("{name}.restored-stray"));
-    fs::rename(drive(place, 'a').join(name), stray).unwrap();
-    fs::remove_dir_all(drive(place, 'a')).unwrap();
-    let (node, log) = Node::run_listening(command(place, "", "ab"));
-    wait_offline(place, &lost);
-    fs::create_dir(drive(place, 'a')).unwrap();
-    log.wait_for("no other replica has them");
-    alter_broker(&node, "1", "millrace.log.dirs.discard.lost", "true");
-    wait_offline(place, &BTreeSet::new());
-    assert_eq!(read(place, "t"), (0..20).collect());
-}
-
-#[test]
-fn discarding_a_lost_drive_skips_the_large_batch_that_a_restored_stray_lacks() {
-    let dir = tempfile::tempdir().unwrap();
-    let place = &places(dir.path(), &[1])[0];
-    let mut without_checkpoints = command(place, "", "ab");
-    let node = Node::run(command(place, "", "ab"));
-    create(place, "t", 2, 1);
-    write(place, "t", 0..20);
-    let lost = partitions_on(place, 'a');
-    let index = *lost.first().unwrap();
-    assert!(node.stop().success());
-    let name = format!("t-{index}");
-    let stray = drive(place, 'b').join(format!("{name}.restored-stray"));
-    let mut copy = Command::new("cp");
-    assert!(
-        copy.arg("-a").arg(drive(place, 'a').join(name)).arg(stray).status().unwrap().success()
-    );
-
-    without_checkpoints.args(["--set", "millrace.checkpoint.interval.ms=3600000"]);
-    let metrics = place.metrics_address();
-    without_checkpoints.args(["--set", &format!("millrace.metrics.listen={metrics}")]);
-    let node = Node::run(without_checkpoints);
-    // The first batches after a start may go to the WAL, and survive. They read as the number 0.
-    let mut zeros = BatchBuilder::new();
-    zeros.push(1_000, None, Some(&[b'0'; 500_000]), &[]).unwrap();
-    let zeros = zeros.finish().unwrap();
-    eventually("an extent", || {
-        assert_eq!(produce(&mut node.connect(), "t", index..index + 1, zeros), [0]);
-        (metric(&metrics, "produce_extents_total") > 0.0).then_some(())
-    });
-    node.kill();
-    fs::remove_dir_all(drive(place, 'a')).unwrap();
-    let mut verbose = command(place, "", "ab");
-    verbose.args(["--set", "millrace.log.level=info"]);
-    let (node, log) = Node::run_listening(verbose);
-    wait_offline(place, &lost);
-    fs::create_dir(drive(place, 'a')).unwrap();
-    log.wait_for("no other replica has them");
-    alter_broker(&node, "1", "millrace.log.dirs.discard.lost", "true");
-    log.wait_for("lost records are restored or deleted");
-    write(place, "t", 20..40);
-    assert_eq!(read(place, "t"), (0..40).collect());
 }
 
 #[test]

@@ -58,6 +58,30 @@ fn a_spill_log_that_no_checkpoint_names_is_kept_unless_the_replica_has_its_last_
 }
 
 #[test]
+fn a_corrupt_first_header_does_not_make_a_directory_pass_for_empty() {
+    let dir = tempfile::tempdir().unwrap();
+    let place = &places(dir.path(), &[1])[0];
+    let own = three_records(place);
+    let owner = fs::read_to_string(own.join("partition.metadata")).unwrap();
+    let topic_id = owner.split_whitespace().last().unwrap();
+    let mut corrupt = stored_bytes(&own);
+    corrupt[8] = 0x7f;
+    let mut left = Vec::new();
+    for (id, segment) in [corrupt.clone(), vec![0; corrupt.len()]].into_iter().enumerate() {
+        let spill = format!(".millrace/spill-{topic_id}-0-{id:016x}");
+        for name in [spill, format!("t-0.{id}-unconfirmed-stray")] {
+            left.push(drive(place, 'a').join(name));
+            copy_dir(&own, &left[left.len() - 1]);
+            fs::write(left[left.len() - 1].join(FIRST_SEGMENT), &segment).unwrap();
+        }
+    }
+    let _node = Node::run(command(place, "", "ab"));
+    eventually("the directories are renamed", || left.iter().all(|it| !it.exists()).then_some(()));
+    let kept = Vec::from_iter(strays(place).iter().map(|dir| stored_bytes(dir)));
+    assert_eq!(kept, [corrupt.clone(), corrupt]);
+}
+
+#[test]
 fn the_old_directory_of_a_move_is_kept_only_if_it_has_more_than_the_replica() {
     let dir = tempfile::tempdir().unwrap();
     let place = &places(dir.path(), &[1])[0];

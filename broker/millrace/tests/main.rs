@@ -75,6 +75,7 @@ mod released_data;
 mod removal;
 mod replication;
 mod restart;
+mod restored_strays;
 mod routing;
 mod running;
 mod security;

@@ -76,7 +76,7 @@ impl Recovery {
                 ),
                 UncleanResponder::new(cluster, &adding, &partition_copier, &offers, &repairer),
                 OfflineMonitor::new(cluster, &announcer),
-                Rebuilder::new(cluster, &copier, &Refill::new(replicas, &leftovers)),
+                Rebuilder::new(cluster, &copier, &Refill::new(cluster, &leftovers)),
                 RunSurveyor::new(cluster),
                 {
                     drive_failures = DriveFailures::new(replicas, &offline);

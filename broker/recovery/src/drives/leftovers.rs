@@ -11,8 +11,8 @@ use context::drives::Drive;
 use context::{Images, Router, ShardContext, Sharded};
 use futures_util::future::LocalBoxFuture;
 use local_store::log::{
-    FUTURE_DIR_SUFFIX, HoleKind, Holes, LogError, LogStore, Proof, RenameReason, last_batch_in,
-    rename_dirs,
+    FUTURE_DIR_SUFFIX, HoleKind, Holes, LastBatch, LogError, LogStore, Proof, RenameReason,
+    last_batch_in, rename_dirs,
 };
 use metadata::PartitionId;
 use replica::{Checkpointer, Maintenance, Membership, Partition, Partitions, ReplicaShard};
@@ -250,14 +250,16 @@ async fn has_more_than(old: &Path, own: &Partition) -> Result<bool, LogError> {
         // Its end proves nothing: a corrupt batch may hide the lost ones.
         return Ok(true);
     }
-    let Some(old_end) = last_batch_in(old).await?.map(|it| it.next_offset()) else {
-        return Ok(false);
+    let old_end = match last_batch_in(old).await? {
+        LastBatch::Found(last) => last.next_offset(),
+        LastBatch::Empty => return Ok(false),
+        LastBatch::Unreadable => return Ok(true),
     };
     let stored = Holes::in_dir(&own.dir()).await.unwrap_or_default();
     let has_hole = stored.of(HoleKind::Placeholder).any(|hole| hole.start < old_end);
     // A relocation also copies the extents past the log's end.
     let ends_later = old_end > own.log_summary().end_offset
-        && last_batch_in(&own.dir()).await?.is_none_or(|last| last.next_offset() < old_end);
+        && !last_batch_in(&own.dir()).await?.reaches(old_end);
     Ok(ends_later || has_hole)
 }
 
@@ -278,6 +280,11 @@ async fn continues(own: &Path, old: &Path) -> bool {
 /// Whether `own` has the last batch in the directory `old`, or its log start offset has passed it.
 /// Two histories of a log may fork within a segment.
 async fn has_last_batch(own: &Partition, old: &Path) -> Result<bool, LogError> {
-    let Some(last) = last_batch_in(old).await? else { return Ok(true) };
-    Ok(last.next_offset() <= own.log_summary().start_offset || own.has_flushed(&last).await)
+    Ok(match last_batch_in(old).await? {
+        LastBatch::Found(last) => {
+            last.next_offset() <= own.log_summary().start_offset || own.has_flushed(&last).await
+        }
+        LastBatch::Empty => true,
+        LastBatch::Unreadable => false,
+    })
 }

@@ -14,6 +14,7 @@
 //! |---|---|
 //! | `failure.rs` | takes the replicas of a failed drive offline |
 //! | `refill.rs` | decides whether and where an offline replica is rebuilt |
+//! | `stray_peers.rs` | finds the node whose strays have the records that all replicas have lost |
 //! | `relocation.rs` | relocates replicas between drives |
 //! | `leftovers.rs` | deletes the directories that replicas have left behind |
 //! | `needed.rs` | what keeps a drive without replicas from being removed |
@@ -23,6 +24,7 @@ mod leftovers;
 mod needed;
 mod refill;
 mod relocation;
+mod stray_peers;
 
 pub(crate) use failure::DriveFailures;
 pub use leftovers::Leftovers;

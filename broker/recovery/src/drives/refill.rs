@@ -2,8 +2,9 @@
 //!
 //! A replica on a failed drive waits: the drive may only be unmounted. Once the drive is retired,
 //! or a move is requested, the replica starts empty on another drive and the rebuild copies it from
-//! the other replicas. The only replica of a partition gives up records only with
-//! `millrace.log.dirs.discard.lost`, and only those that no stray supplies.
+//! the other replicas. If none has them, it gives up records only with
+//! `millrace.log.dirs.discard.lost`, and only those that no stray supplies. Of several such
+//! replicas, the one whose strays begin earliest is rebuilt first, and the others copy from it.
 
 use std::cell::RefCell;
 use std::collections::BTreeSet;
@@ -11,16 +12,17 @@ use std::ops::Range;
 use std::path::PathBuf;
 use std::rc::Rc;
 
+use cluster::ClusterShard;
 use context::drives::DriveLease;
 use context::{Images, ShardContext};
 use local_store::log::{FoundBatches, LogError};
 use replica::{
-    Membership, Obsolete, OfflineLog, Partition, ReplicaShard, Spill, SpillObsolete,
-    first_supplied_by_strays,
+    Membership, Obsolete, OfflineLog, Partition, Spill, SpillObsolete, first_supplied_by_strays,
 };
 use runtime::Mutant;
 
 use super::leftovers::Leftovers;
+use super::stray_peers::StrayPeers;
 use crate::copy::CopyError;
 
 /// Whether a rebuild may begin.
@@ -66,6 +68,8 @@ pub(crate) struct StraySearch {
     offsets: Range<i64>,
     /// The base offset of the first batch that they supply.
     first: Option<i64>,
+    /// The strays of another replica's node begin earlier.
+    has_better_peer: bool,
 }
 
 /// Chooses the drive on which an offline replica is rebuilt.
@@ -73,16 +77,19 @@ pub(crate) struct Refill {
     /// The spill logs of the replicas whose discarding is left to their rebuild.
     partly_discarded: RefCell<BTreeSet<Rc<PathBuf>>>,
     leftovers: Rc<Leftovers>,
+    stray_peers: Rc<StrayPeers>,
     shard: ShardContext,
     images: Images,
     membership: Membership,
 }
 
 impl Refill {
-    pub(crate) fn new(replicas: &ReplicaShard, leftovers: &Rc<Leftovers>) -> Rc<Refill> {
+    pub(crate) fn new(cluster: &ClusterShard, leftovers: &Rc<Leftovers>) -> Rc<Refill> {
+        let replicas = &cluster.replicas;
         Rc::new(Refill {
             partly_discarded: RefCell::default(),
             leftovers: leftovers.clone(),
+            stray_peers: StrayPeers::new(cluster),
             shard: replicas.shard.clone(),
             images: replicas.images.clone(),
             membership: replicas.membership.clone(),
@@ -93,7 +100,10 @@ impl Refill {
     pub(crate) async fn search_strays(&self, log: &OfflineLog) -> Result<StraySearch, CopyError> {
         let offsets = self.offsets_at_risk(log)?;
         let first = self.first_in_strays(log.partition(), offsets.clone()).await?;
-        Ok(StraySearch { offsets, first })
+        let has_better_peer = self.stray_peers.any_precedes(log.partition().id, &offsets, first);
+        let has_better_peer =
+            has_better_peer.await.map_err(|_| CopyError::Invalid(STRAYS_UNKNOWN.to_owned()))?;
+        Ok(StraySearch { offsets, first, has_better_peer })
     }
 
     /// The base offset of the first batch within `offsets` that a stray supplies.
@@ -117,7 +127,7 @@ impl Refill {
         found.map_err(|_| CopyError::Invalid(STRAYS_UNKNOWN.to_owned()))
     }
 
-    /// The batches with which the only replica continues within a `gap` whose first batch no stray
+    /// The batches with which a replica without a source continues within a `gap` whose first batch no stray
     /// has supplied. Without any, it may skip the whole gap.
     pub(crate) async fn batches_after_loss(
         &self,
@@ -128,7 +138,12 @@ impl Refill {
             return Err(CopyError::Invalid(LOST.to_owned()));
         }
         let found = self.supplied(partition, gap.clone()).await?;
-        match found.first().is_some_and(|(first, _)| first.base_offset <= gap.start) {
+        // Only this search finds batches below the purge offset.
+        let purged = partition.state().purge().offset();
+        match found
+            .first()
+            .is_some_and(|(first, _)| (purged..=gap.start).contains(&first.base_offset))
+        {
             true => Err(CopyError::Invalid(STRAYS_UNKNOWN.to_owned())),
             false => Ok(found),
         }
@@ -140,25 +155,28 @@ impl Refill {
         self.partly_discarded.borrow().contains(&spill.dir())
     }
 
+    /// Whether an operator has given up lost records, and all other replicas are offline.
+    pub(crate) fn may_discard(&self, partition: &Partition) -> bool {
+        self.images.settings().drives.discards_lost && self.other_replicas(partition).1
+    }
+
     /// Whether the replica's missing records can only be on another drive of this node.
     fn needs_consent(&self, partition: &Partition) -> bool {
         self.shard.node.drives.is_several() && !self.membership.has_other_replicas(partition.id)
     }
 
-    /// The offsets that such a replica lacks, if the next step depends on whether strays have them.
+    /// The offsets that a replica lacks, if the next step depends on whether strays have them.
     fn offsets_at_risk(&self, log: &OfflineLog) -> Result<Range<i64>, LogError> {
         let (partition, spill_start) = (log.partition(), log.spill()?.summary().start_offset);
         let (state, drive) = (partition.state(), partition.drive());
-        let discards = self.images.settings().drives.discards_lost;
-        Ok(match self.needs_consent(partition) {
-            true if drive.is_retired() && discards => {
-                let start = state.cold_end().unwrap_or(0).max(state.log_start_offset());
-                start..spill_start.max(state.lost_ranges().end_offset())
-            }
-            true if drive.is_online() && !discards => {
-                partition.log_summary().synced_end.max(state.log_start_offset())..spill_start
-            }
-            true | false => 0..0,
+        let discards = self.may_discard(partition);
+        Ok(if drive.is_retired() && discards {
+            let start = state.cold_end().unwrap_or(0).max(state.log_start_offset());
+            start..spill_start.max(state.lost_ranges().end_offset())
+        } else if drive.is_online() && !discards && self.needs_consent(partition) {
+            partition.log_summary().synced_end.max(state.log_start_offset())..spill_start
+        } else {
+            0..0
         })
     }
 
@@ -188,7 +206,7 @@ impl Refill {
             (partition.state().log_start_offset(), spill.summary().start_offset);
         let synced_end = partition.log_summary().synced_end;
         let (has_source, is_last) = self.other_replicas(partition);
-        let discards = is_last && self.images.settings().drives.discards_lost;
+        let discards = self.may_discard(partition);
         let target = drives.relocation_of(partition.id).map(|it| drives.find(Some(it.to)));
         let is_moving = target.is_some_and(|target| target.is_online() && target.id != drive.id);
         // Records that are in the object store are not lost with the segments.
@@ -203,6 +221,9 @@ impl Refill {
         };
         let lost = remote_end.unwrap_or(0).max(log_start).min(lost_end)..lost_end;
         let can_restart = has_source || lost.is_empty();
+        if !can_restart && strays.has_better_peer {
+            return Ok(Readiness::Waiting);
+        }
         if (drive.is_retired() && (can_restart || discards)) || (is_moving && can_restart) {
             // The rebuild takes the rest from the strays, and skips only what they lack.
             let kept_from = strays.first.filter(|_| !can_restart).unwrap_or(i64::MAX);

@@ -256,7 +256,7 @@ impl Rebuilder {
         let restart_at = match log_start {
             _ if log_start <= end => return Ok(None),
             _ if log_start >= spill_start => spill_start,
-            _ if self.is_only_replica(partition) => {
+            _ if self.has_only_strays(partition, &log.spill()?) => {
                 let first = self.refill.first_in_strays(partition, log_start..spill_start).await?;
                 first.map_or(log_start, |first| first.min(log_start))
             }
@@ -299,10 +299,10 @@ impl Rebuilder {
                     Ok(Fetched::CorruptUntil(_)) | Err(_) => return Err(error),
                 }
             }
-        } else if !self.is_only_replica(partition) {
-            corrupt_until = self.take_gap(partition, &mut copied, spill_start, ahead).await?;
-        } else {
+        } else if self.has_only_strays(partition, &spill) {
             self.take_or_skip(partition, &mut copied, spill_start).await?;
+        } else {
+            corrupt_until = self.take_gap(partition, &mut copied, spill_start, ahead).await?;
         }
         let (batches, aborted) = self.copier.drain(partition, &mut copied).await;
         log.append(&batches, &aborted).await?;
@@ -317,7 +317,7 @@ impl Rebuilder {
         Ok(())
     }
 
-    /// Adds the next batches of the only replica to `copied`, after the offsets that no stray has.
+    /// Adds the next batches of the strays to `copied`, after the offsets that no stray has.
     async fn take_or_skip(
         &self,
         partition: &Partition,
@@ -331,7 +331,8 @@ impl Rebuilder {
         let found = self.refill.batches_after_loss(partition, offset..offset_end).await?;
         let until = found.first().map_or(offset_end, |(first, _)| first.base_offset);
         copied.fill_gap(until);
-        if partition.log_summary().is_compacted && !found.is_empty() {
+        let is_cleaned = until < partition.state().purge().offset();
+        if (is_cleaned || partition.log_summary().is_compacted) && !found.is_empty() {
             // Compaction leaves too many gaps to search the strays for each.
             for (_, batch) in &found {
                 copied.take(batch, offset_end).expect("the search has verified the batches");
@@ -411,6 +412,12 @@ impl Rebuilder {
             });
         }
         copied.end > offset
+    }
+
+    /// Whether no other replica will supply the records before the spill log.
+    fn has_only_strays(&self, partition: &Partition, spill: &Spill) -> bool {
+        self.is_only_replica(partition)
+            || (self.refill.has_discarded(spill) && self.refill.may_discard(partition))
     }
 
     fn is_only_replica(&self, partition: &Partition) -> bool {

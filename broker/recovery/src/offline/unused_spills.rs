@@ -12,7 +12,9 @@ use std::rc::Rc;
 
 use context::{Images, Router, ShardContext, Sharded, private_dir};
 use futures_util::future::join_all;
-use local_store::log::{LogError, LogStore, Proof, RenameReason, first_batch_in, last_batch_in};
+use local_store::log::{
+    LastBatch, LogError, LogStore, Proof, RenameReason, first_batch_in, last_batch_in,
+};
 use metadata::{METADATA_SHARD, PartitionId};
 use record::BatchHeader;
 use replica::{
@@ -100,8 +102,14 @@ impl UnusedSpills {
         spill: &Path,
     ) -> Result<RenameReason, LogError> {
         let deletion = RenameReason::deletion(RedundantSpill);
-        let Some(last) = last_batch_in(spill).await? else { return Ok(deletion) };
-        let image = self.images.current();
+        let (last, image) = (last_batch_in(spill).await?, self.images.current());
+        let last = match last {
+            LastBatch::Found(last) => last,
+            LastBatch::Unreadable if !is_deleted(&image, id.topic) => {
+                return Ok(RenameReason::Stray);
+            }
+            LastBatch::Unreadable | LastBatch::Empty => return Ok(deletion),
+        };
         let is_obsolete = match image.placement_by_id(id) {
             None => is_deleted(&image, id.topic),
             Some(it) if !self.membership.has_other_replicas(id) => {

@@ -8,7 +8,7 @@ use std::path::PathBuf;
 use context::{NodeContext, private_dir};
 use local_store::log::{
     DirOwner, FoundBatches, LostRange, ReadBatches, ReadRequest, STRAY_DIR_SUFFIX,
-    UNCONFIRMED_DIR_SUFFIX, lost_batches_in, owner_of_dir,
+    UNCONFIRMED_DIR_SUFFIX, last_batch_in, lost_batches_in, owner_of_dir,
 };
 use metadata::PartitionId;
 use runtime::{Mutant, fs};
@@ -109,24 +109,47 @@ pub(super) async fn first_in_former_logs(
     partition: &Partition,
     offsets: std::ops::Range<i64>,
 ) -> Result<FoundBatches, ReadError> {
-    let range = {
-        let state = partition.state();
-        let may_take = offsets.start >= state.purge().offset() && !Mutant::StrayNotRead.is_on();
-        let Some(epoch) = state.epochs().epoch_of(offsets.start).filter(|_| may_take) else {
-            return Ok(Vec::new());
-        };
-        let (_, epoch_end) = state.epochs().end_offset_for(epoch, state.high_watermark());
-        LostRange::from((offsets.start, offsets.end.min(epoch_end), epoch))
-    };
-    let is_former_log = |name: &str| {
-        let spill = name.rsplit_once('.').and_then(|(source, _)| partition_of_spill(source));
-        (spill.is_some() && name.ends_with(UNCONFIRMED_DIR_SUFFIX))
-            || name.ends_with(RESTORED_SUFFIX)
-    };
-    find_among(node, partition.id, range, is_former_log).await
+    let may_take = offsets.start >= partition.state().purge().offset();
+    match in_first_epoch(partition, offsets).filter(|_| may_take) {
+        Some(range) => find_among(node, partition.id, range, is_former_log).await,
+        None => Ok(Vec::new()),
+    }
+}
+
+fn is_former_log(name: &str) -> bool {
+    let spill = name.rsplit_once('.').and_then(|(source, _)| partition_of_spill(source));
+    (spill.is_some() && name.ends_with(UNCONFIRMED_DIR_SUFFIX)) || name.ends_with(RESTORED_SUFFIX)
+}
+
+/// Those of `offsets` that have the leader epoch of the first.
+fn in_first_epoch(partition: &Partition, offsets: std::ops::Range<i64>) -> Option<LostRange> {
+    let state = partition.state();
+    let epoch = state.epochs().epoch_of(offsets.start).filter(|_| !Mutant::StrayNotRead.is_on())?;
+    let (_, epoch_end) = state.epochs().end_offset_for(epoch, state.high_watermark());
+    Some(LostRange::from((offsets.start, offsets.end.min(epoch_end), epoch)))
+}
+
+/// The restored directory that may supply the offsets below the purge offset: the first that
+/// reaches it. Such a directory has the tombstone and the marker of each record that it still has.
+async fn restored_up_to(
+    node: &NodeContext,
+    id: PartitionId,
+    purged: i64,
+) -> Result<Option<PathBuf>, ReadError> {
+    let restored = strays_named_like(node, id, |name| name.ends_with(RESTORED_SUFFIX)).await;
+    for dir in restored.or(Err(ReadError::Storage))? {
+        let owner = owner_of_dir(&dir).await.or(Err(ReadError::Storage))?;
+        if matches!(owner, DirOwner::Topic(topic) if topic == id.topic.0)
+            && last_batch_in(&dir).await.or(Err(ReadError::Storage))?.reaches(purged)
+        {
+            return Ok(Some(dir));
+        }
+    }
+    Ok(None)
 }
 
 /// The first batches within `offsets` that the replica may take from any stray, perhaps with gaps.
+/// The caller takes all of `offsets` from strays, so they may begin below the purge offset.
 ///
 /// # Errors
 /// [`ReadError::Storage`] if a stray cannot be read, or an unused spill log has yet to become one.
@@ -143,7 +166,14 @@ pub async fn first_supplied_by_strays(
     }
     let (log_start, purged) =
         (partition.state().log_start_offset(), partition.state().purge().offset());
-    let mut offset = offsets.start.max(log_start).max(purged);
+    let mut offset = offsets.start.max(log_start);
+    let cleaned_part = match offset < purged && purged <= offsets.end {
+        true => restored_up_to(node, partition.id, purged).await?,
+        false => None,
+    };
+    if cleaned_part.is_none() {
+        offset = offset.max(purged);
+    }
     while offset < offsets.end {
         // One search covers a lost range, or other offsets of one leader epoch.
         let (is_lost, end) = {
@@ -154,6 +184,17 @@ pub async fn first_supplied_by_strays(
             let end = bounds.filter(|it| *it > offset).fold(offsets.end, i64::min);
             (state.lost_ranges().at(offset).is_some(), end)
         };
+        if let Some(dir) = cleaned_part.as_ref().filter(|_| offset < purged) {
+            let end = end.min(purged);
+            if let Some(range) = in_first_epoch(partition, offset..end) {
+                let found = lost_batches_in(dir, range).await.or(Err(ReadError::Storage))?;
+                if !found.is_empty() {
+                    return Ok(found);
+                }
+            }
+            offset = end;
+            continue;
+        }
         let found = match is_lost {
             true => first_in_strays(node, partition, offset..end).await?,
             false => first_in_former_logs(node, partition, offset..end).await?,

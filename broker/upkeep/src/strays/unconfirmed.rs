@@ -26,8 +26,8 @@ use std::time::Duration;
 use cluster::{CheckpointedEnds, Peers};
 use context::{Images, Router, ShardContext, Sharded};
 use local_store::log::{
-    DirOwner, HoleKind, Holes, LogError, LogStore, PARTITION_METADATA, Proof, ReadRequest,
-    RenameReason, UNCOMMITTED_PREFIX, first_batch_in, last_batch_in, owner_of_dir,
+    DirOwner, HoleKind, Holes, LastBatch, LogError, LogStore, PARTITION_METADATA, Proof,
+    ReadRequest, RenameReason, UNCOMMITTED_PREFIX, first_batch_in, last_batch_in, owner_of_dir,
 };
 use metadata::{PartitionId, TopicId};
 use record::BatchHeader;
@@ -92,8 +92,18 @@ impl Sample {
 
 /// What is kept of a stray between rounds.
 struct Contents {
-    sample: Option<Sample>,
+    batches: Batches,
     marked: MarkedOffsets,
+}
+
+/// What a stray offers for a comparison.
+#[derive(Clone, Copy)]
+enum Batches {
+    /// It has none, or a crash left it without its topic's id: nothing is truncated before that is
+    /// written.
+    None,
+    Unreadable,
+    Sampled(Sample),
 }
 
 /// A listing of the drives that the task has yet to take.
@@ -161,21 +171,21 @@ impl UnconfirmedStrays {
         dir: &Path,
         contents: &mut Option<Contents>,
     ) -> Result<bool, LogError> {
-        let Contents { sample, marked } = match contents {
+        let Contents { batches, marked } = match contents {
             Some(known) => known,
             None => {
-                let sample = read_sample(dir).await?;
+                let batches = read_sample(dir).await?;
                 let Ok(marked) = MarkedOffsets::of(dir).await else { return Ok(false) };
-                contents.insert(Contents { sample, marked })
+                contents.insert(Contents { batches, marked })
             }
         };
-        let finding = match *sample {
-            Some(sample) => {
+        let finding = match *batches {
+            Batches::Sampled(sample) => {
                 let of_marked = self.examine_marked(sample.id, marked).await;
                 of_marked.max(self.examine(dir, sample).await)
             }
-            None if marked.first().is_some() => Finding::Lost,
-            None => Finding::Redundant,
+            Batches::None if marked.first().is_none() => Finding::Redundant,
+            Batches::None | Batches::Unreadable => Finding::Lost,
         };
         match finding {
             Finding::Unknown => return Ok(false),
@@ -312,19 +322,21 @@ impl Sharded for UnconfirmedStrays {
     }
 }
 
-/// `None` for a stray without batches, and for one that a crash left without its topic's id: nothing
-/// is truncated before that is written.
-async fn read_sample(dir: &Path) -> Result<Option<Sample>, LogError> {
+async fn read_sample(dir: &Path) -> Result<Batches, LogError> {
     let topic = match owner_of_dir(dir).await? {
         DirOwner::Topic(topic) => TopicId(topic),
-        DirOwner::Unfinished(_) => return Ok(None),
+        DirOwner::Unfinished(_) => return Ok(Batches::None),
         DirOwner::Unknown => match fs::exists(dir.join(PARTITION_METADATA)).await {
-            Ok(false) => return Ok(None),
+            Ok(false) => return Ok(Batches::None),
             // No topic has this id, so a stray with a corrupt file stays.
             Ok(true) | Err(_) => TopicId([0; 16]),
         },
     };
-    let Some(last) = last_batch_in(dir).await? else { return Ok(None) };
+    let last = match last_batch_in(dir).await? {
+        LastBatch::Found(last) => last,
+        LastBatch::Empty => return Ok(Batches::None),
+        LastBatch::Unreadable => return Ok(Batches::Unreadable),
+    };
     let first = first_batch_in(dir).await?.unwrap_or(last);
     // No checksum covers the base offset, which a power loss may have zeroed.
     let last = if last.base_offset < first.base_offset { first } else { last };
@@ -332,7 +344,7 @@ async fn read_sample(dir: &Path) -> Result<Option<Sample>, LogError> {
     // No partition has this index, so a stray that was renamed stays.
     let index = index_of_stray(&name).unwrap_or(-1);
     let is_replaceable = name.starts_with(UNCOMMITTED_PREFIX);
-    Ok(Some(Sample { id: PartitionId { topic, index }, first, last, is_replaceable }))
+    Ok(Batches::Sampled(Sample { id: PartitionId { topic, index }, first, last, is_replaceable }))
 }
 
 /// Compares a batch of a stray with the first committed batch that reaches its last offset.

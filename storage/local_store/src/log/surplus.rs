@@ -23,9 +23,10 @@ use runtime::Mutant;
 use runtime::fs::{self, File, OpenOptions};
 
 use super::corruption::read_small;
+use super::dir_batches::{last_batch_of, last_index_entry, scan};
 use super::error::LogError;
 use super::file_names::{
-    self, FileKind, LEADER_EPOCH_CHECKPOINT, PARTITION_METADATA, STRAY_DIR_SUFFIX,
+    FileKind, LEADER_EPOCH_CHECKPOINT, PARTITION_METADATA, STRAY_DIR_SUFFIX,
     UNCONFIRMED_DIR_SUFFIX, segment_path,
 };
 use super::leader_epochs::{EpochStart, LeaderEpochs};
@@ -33,12 +34,11 @@ use super::listing::Listing;
 use super::log_dir::LogDir;
 use super::partition_log::Log;
 use super::partition_metadata::{self, TopicId};
-use super::read::SEARCH_BYTES;
 use super::removal::unique_path;
 use super::segment_scan::SegmentScan;
 use super::state::{ActiveState, LogState};
 use super::store::LogStore;
-use super::{offset_index, time_index};
+use super::time_index;
 
 const COPY_BYTES: usize = 1 << 20;
 /// Kafka's default. With a sparser index, many committed batches in a row may have no entry.
@@ -360,77 +360,6 @@ pub(super) async fn finish_stray(stray: &Path, topic_id: &TopicId) -> Result<(),
     fs::sync_dir(parent).await.map_err(LogError::io("sync", parent))
 }
 
-/// The header of the first valid batch that begins a segment of a partition directory.
-pub async fn first_batch_in(dir: &Path) -> Result<Option<BatchHeader>, LogError> {
-    for entry in fs::read_dir(dir).await.map_err(LogError::io("list", dir))? {
-        let Some((base, FileKind::Log)) = file_names::parse(&entry.name) else { continue };
-        let mut cursor = scan(dir, base, 0).await?;
-        match cursor.next_verified().await {
-            // No checksum covers the base offset, which a power loss may have zeroed.
-            Ok(Some((header, _))) if header.base_offset >= base => return Ok(Some(header)),
-            Err(error) if !error.is_corruption() => return Err(error),
-            Ok(_) | Err(_) => {}
-        }
-    }
-    Ok(None)
-}
-
-/// The header of the last valid batch in a partition directory, whatever any checkpoint says.
-pub async fn last_batch_in(dir: &Path) -> Result<Option<BatchHeader>, LogError> {
-    let listed = match fs::read_dir(dir).await.map_err(LogError::io("list", dir)) {
-        Err(error) if error.is_not_found() => return Ok(None),
-        listed => listed?,
-    };
-    for entry in listed.iter().rev() {
-        if let Some((base, FileKind::Log)) = file_names::parse(&entry.name)
-            && let Some(batch) = search_last_batch(dir, base, true).await?
-        {
-            return Ok(Some(batch));
-        }
-    }
-    Ok(None)
-}
-
-async fn last_batch_of(dir: &Path, base: i64) -> Result<Option<BatchHeader>, LogError> {
-    search_last_batch(dir, base, false).await
-}
-
-/// With `skips_corrupt`, the search continues after a batch whose checksum fails: a directory must
-/// not pass for empty because of its first batch.
-async fn search_last_batch(
-    dir: &Path,
-    base: i64,
-    skips_corrupt: bool,
-) -> Result<Option<BatchHeader>, LogError> {
-    let indexed = last_index_entry(dir, base).await?.map(|(_, position)| position);
-    for position in indexed.into_iter().chain([0]) {
-        let (mut scan, mut last) = (scan(dir, base, position).await?, None);
-        loop {
-            let before = scan.position;
-            match scan.next_verified().await {
-                Ok(Some((header, _))) => last = Some(header),
-                Err(error) if !error.is_corruption() => return Err(error),
-                Err(_) if skips_corrupt && scan.position > before => {}
-                Ok(None) | Err(_) => break,
-            }
-            runtime::task::yield_if_needed().await;
-        }
-        if last.is_some() {
-            return Ok(last);
-        }
-    }
-    Ok(None)
-}
-
-/// The offset and the position in the last entry of a segment's index.
-async fn last_index_entry(dir: &Path, base: i64) -> Result<Option<(i64, u64)>, LogError> {
-    let index = read_small(&segment_path(dir, base, FileKind::Index)).await?.unwrap_or_default();
-    let entries = (0..index.len() / offset_index::ENTRY_BYTES).rev();
-    // A power loss may leave zeros, and no entry points to the first batch.
-    let last = entries.map(|at| offset_index::entry(&index, at)).find(|(_, at)| *at > 0);
-    Ok(last.map(|(relative, position)| (base + i64::from(relative), u64::from(position))))
-}
-
 /// The offset in the last entry of a segment's time index.
 async fn last_timed_offset(dir: &Path, base: i64) -> Result<Option<i64>, LogError> {
     let path = segment_path(dir, base, FileKind::TimeIndex);
@@ -439,13 +368,6 @@ async fn last_timed_offset(dir: &Path, base: i64) -> Result<Option<i64>, LogErro
     // A power loss may leave zeros.
     let last = entries.map(|at| time_index::entry(&index, at)).find(|entry| *entry != (0, 0));
     Ok(last.map(|(_, relative)| base + i64::from(relative)))
-}
-
-async fn scan(dir: &Path, base: i64, position: u64) -> Result<SegmentScan, LogError> {
-    let path = segment_path(dir, base, FileKind::Log);
-    let file = File::open(&path, &OpenOptions::READ).await.map_err(LogError::io("open", &path))?;
-    let bytes = file.len().await.map_err(LogError::io("stat", &path))?;
-    Ok(SegmentScan::new(Rc::new(file), path, position, bytes, SEARCH_BYTES))
 }
 
 async fn valid_header(scan: &mut SegmentScan) -> Result<Option<BatchHeader>, LogError> {
