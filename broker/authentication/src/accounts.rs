@@ -10,6 +10,11 @@ pub trait Accounts {
     /// Looks up SCRAM users and delegation tokens in the metadata as it is now.
     fn scram(&self, hash: Hash) -> Lookup;
 
+    /// Whether the users of `millrace.bootstrap.scram.users` have yet to be created.
+    fn awaits_first_users(&self) -> bool {
+        false
+    }
+
     /// Whether this principal may act as a node of the cluster.
     fn may_act_as_node(&self, name: &str, address: IpAddr) -> bool;
 

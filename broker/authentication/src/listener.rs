@@ -41,6 +41,10 @@ impl Authenticator for ListenerAuthenticator {
         Some(verifier.start(&*self.accounts))
     }
 
+    fn awaits_first_users(&self) -> bool {
+        self.accounts.awaits_first_users()
+    }
+
     fn limits(&self) -> LoginLimits {
         self.endpoint.current().limits.clone()
     }

@@ -27,6 +27,12 @@ pub trait Authenticator {
     /// Starts a login, or returns `None` if the mechanism is not enabled.
     fn start(&self, mechanism: Mechanism) -> Option<Box<dyn Exchange>>;
 
+    /// Whether the cluster has yet to store its first SCRAM users, so that a failed login may
+    /// succeed later.
+    fn awaits_first_users(&self) -> bool {
+        false
+    }
+
     fn limits(&self) -> LoginLimits;
 
     /// Reports a login or the reason for its failure. `method` is `SASL` or an identity's method.

@@ -60,6 +60,8 @@ pub struct LoginGate {
     deadlines: Rc<ConnectionDeadlines>,
     /// `None` on a plaintext listener.
     authenticator: Option<Rc<dyn Authenticator>>,
+    /// See [`Authenticator::awaits_first_users`].
+    began_before_users: bool,
     phase: Cell<Phase>,
     splitter: Cell<FrameSplitter>,
     attempt: RefCell<Option<Attempt>>,
@@ -75,6 +77,7 @@ impl LoginGate {
         authenticator: Option<Rc<dyn Authenticator>>,
     ) -> LoginGate {
         LoginGate {
+            began_before_users: authenticator.as_ref().is_some_and(|it| it.awaits_first_users()),
             shard: Rc::clone(shard),
             info: Rc::clone(info),
             deadlines: Rc::clone(deadlines),
@@ -237,6 +240,9 @@ impl LoginGate {
                     return (response, Ok(()));
                 }
                 Action::Fail { response, method, reason } => {
+                    // Clients retry a closed connection, but not a rejected login.
+                    let is_early = method.starts_with("SCRAM") && self.began_before_users;
+                    let response = response.filter(|_| !is_early);
                     return (response, Err(self.fail(authenticator, method, reason).await));
                 }
             };

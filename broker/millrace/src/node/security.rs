@@ -60,6 +60,10 @@ impl Accounts for ShardAccounts {
         })
     }
 
+    fn awaits_first_users(&self) -> bool {
+        self.0.upgrade().is_some_and(|shard| super::credentials::lacks_bootstrap_users(&shard))
+    }
+
     fn may_act_as_node(&self, name: &str, address: IpAddr) -> bool {
         let Some(shard) = self.0.upgrade() else { return false };
         let (image, identity) = (shard.image(), Identity::new(Principal::user(name)));
