@@ -2,12 +2,14 @@
 
 use crate::command::{Connect, Output};
 use crate::examples::examples;
+use crate::hanging::CoordinatorSurvey;
 use crate::output::{done, json, lines, table};
 use crate::position;
 use anyhow::{Result, bail};
 use clap::Subcommand;
 use client::{Client, OpenTransaction, Transaction, TransactionDescription};
 use serde_json::json;
+use std::collections::{BTreeMap, BTreeSet};
 
 const ONGOING: &str = "Ongoing";
 
@@ -110,60 +112,81 @@ fn print_description(it: &TransactionDescription, output: Output) -> Result<()> 
     table(&["topic", "partition"], rows)
 }
 
-/// The transactional id whose coordinator will end `open`; `None` if the transaction hangs.
-fn owner(
-    client: &mut Client,
-    all: &[Transaction],
-    topic: &str,
-    open: &OpenTransaction,
-) -> Result<Option<String>> {
-    let Some(listed) = all.iter().find(|it| it.producer_id == open.producer_id) else {
-        return Ok(None);
-    };
-    let described = client.describe_transaction(&listed.id)?;
-    Ok(described.covers(topic, open).then_some(described.id))
+/// A transaction that is open on a partition.
+struct Open {
+    transaction: OpenTransaction,
+    /// The id whose coordinator will end it, if the user may describe that id.
+    id: Option<String>,
+    /// See [`CoordinatorSurvey::hangs`].
+    hangs: Option<bool>,
 }
 
-/// The open transactions with their owners. One that ends during the lookup is left out, or it
-/// would appear to hang.
-fn open_with_owners(
-    client: &mut Client,
-    topic: &str,
-    partition: Option<i32>,
-) -> Result<Vec<(OpenTransaction, Option<String>)>> {
-    let (open, all) = (client.open_transactions(topic, partition)?, client.transactions()?);
-    let mut found = Vec::new();
-    for open in open {
-        found.push((open, owner(client, &all, topic, &open)?));
+/// The open transactions. One that ends during the lookup is left out, or it would appear to hang.
+fn find_open(client: &mut Client, topic: &str, partition: Option<i32>) -> Result<Vec<Open>> {
+    let open = client.open_transactions(topic, partition)?;
+    if open.is_empty() {
+        return Ok(Vec::new());
+    }
+    let (mut survey, mut failure) = (CoordinatorSurvey::default(), None);
+    let (mut described, mut covered) = (BTreeMap::new(), BTreeSet::new());
+    for node in client.live_nodes()? {
+        match client.coordinated_on(node.id, topic, &open) {
+            Ok(found) => {
+                survey.responded.insert(node.id);
+                described.extend(found.described.into_iter().map(|it| (it.producer_id, it)));
+                if let Some(coverage) = found.coverage {
+                    survey.leaders.push(coverage.leaders);
+                    covered.extend(coverage.covered);
+                }
+            }
+            Err(error) if error.is_transient() => failure = Some(error),
+            Err(error) => return Err(error.into()),
+        }
+    }
+    // Kafka and earlier releases do not report which nodes are coordinators, so all must respond.
+    if let Some(error) = failure.filter(|_| survey.leaders.is_empty()) {
+        return Err(error.into());
     }
     let still_open = client.open_transactions(topic, partition)?;
     let place = |it: &OpenTransaction| (it.partition, it.start_offset);
-    found.retain(|(open, _)| still_open.binary_search_by_key(&place(open), place).is_ok());
-    Ok(found)
+    let open =
+        open.into_iter().filter(|it| still_open.binary_search_by_key(&place(it), place).is_ok());
+    let found = open.map(|transaction| {
+        let owner = described.get(&transaction.producer_id);
+        let id = owner.filter(|it| it.covers(topic, &transaction)).map(|it| it.id.clone());
+        let is_covered = covered.contains(&(transaction.producer_id, transaction.partition));
+        Open { hangs: survey.hangs(is_covered || id.is_some()), transaction, id }
+    });
+    Ok(found.collect())
 }
 
 fn list_open(topic: &str, connect: &Connect) -> Result<()> {
-    let found = open_with_owners(&mut connect.client()?, topic, None)?.into_iter();
+    let found = find_open(&mut connect.client()?, topic, None)?.into_iter();
     if connect.output == Output::Json {
-        let values = found.map(|(open, id)| {
+        let values = found.map(|Open { transaction: open, id, hangs }| {
             json!({
                 "partition": open.partition,
                 "start_offset": open.start_offset,
                 "producer_id": open.producer_id,
                 "last_timestamp": open.last_timestamp_ms,
-                "hanging": id.is_none(),
+                "hanging": hangs,
                 "transactional_id": id,
             })
         });
         return json(&values.collect());
     }
-    let rows = found.map(|(open, id)| {
+    let rows = found.map(|Open { transaction: open, id, hangs }| {
+        let without_id = match hangs {
+            Some(true) => "(hanging)",
+            Some(false) => "(not visible to this user)",
+            None => "(coordinator unavailable)",
+        };
         vec![
             open.partition.to_string(),
             open.start_offset.to_string(),
             open.producer_id.to_string(),
             position::show(open.last_timestamp_ms),
-            id.unwrap_or_else(|| "(hanging)".to_owned()),
+            id.unwrap_or_else(|| without_id.to_owned()),
         ]
     });
     table(&["partition", "start-offset", "producer", "last-record", "transactional-id"], rows)
@@ -183,17 +206,25 @@ fn abort(id: &str, connect: &Connect) -> Result<()> {
 
 fn abort_hanging(topic: &str, partition: i32, start_offset: i64, connect: &Connect) -> Result<()> {
     let mut client = connect.client()?;
-    let found = open_with_owners(&mut client, topic, Some(partition))?;
+    let found = find_open(&mut client, topic, Some(partition))?;
     let place = format!("offset {start_offset} of {topic}-{partition}");
-    match found.into_iter().find(|(open, _)| open.start_offset == start_offset) {
+    match found.into_iter().find(|it| it.transaction.start_offset == start_offset) {
         None => {
             bail!("no open transaction starts at {place}; see `millrace txn list --topic {topic}`")
         }
-        Some((_, Some(id))) => bail!(
+        Some(Open { id: Some(id), .. }) => bail!(
             "the transaction at {place} is not hanging; abort it on all its partitions with \
              `millrace txn abort {id}`"
         ),
-        Some((open, None)) => {
+        Some(Open { hangs: Some(false), .. }) => bail!(
+            "the transaction at {place} is not hanging; this user may not describe its \
+             transactional id"
+        ),
+        Some(Open { hangs: None, .. }) => bail!(
+            "a coordinator that may know the transaction at {place} is unavailable; see `millrace \
+             cluster health`"
+        ),
+        Some(Open { transaction: open, hangs: Some(true), .. }) => {
             connect.confirm(&format!("abort the transaction at {place}"))?;
             client.abort_on_partition(topic, &open)?;
         }

@@ -6,10 +6,13 @@ use protocol::messages::TransactionalId;
 use protocol::messages::fetch_response::PartitionData;
 use protocol::messages::produce_request::{PartitionProduceData, ProduceRequest, TopicProduceData};
 use record::{BatchBuilder, ProducerFields};
+use security::{Acl, Operation, Permission, Resource};
 
+use crate::access::guarded::{Guarded, allow};
 use crate::node::cluster::Cluster;
 use crate::node::process::{binary, eventually};
 use crate::node::requests::{BY_NAME_MAX, fetch, name, text};
+use crate::share_groups::transactions::Producer;
 
 const PRODUCER_ID: i64 = 7_000;
 /// The last version of Produce that does not add its partitions to the transaction.
@@ -112,4 +115,62 @@ fn a_hanging_transaction_holds_back_every_replica_until_an_operator_aborts_it() 
     assert_eq!(consume("read_committed"), ["before", "after"]);
     assert_eq!(notes().unwrap(), "");
     assert_eq!(consume("read_uncommitted"), ["before", "hanging", "after"]);
+}
+
+#[test]
+fn a_transaction_whose_id_the_user_may_not_describe_does_not_hang() {
+    let mut site = Guarded::start(&[
+        "transaction.partition.verification.enable=false",
+        "transaction.state.log.num.partitions=2",
+    ]);
+    crate::node::records::create(&site.node, "t", 1, &[]);
+    let mut producer = Producer::new(&site.node, "pay");
+    producer.send();
+    let response =
+        site.node.connect().call_up_to(&one_record("v", true), EXPLICIT_ADD_MAX).unwrap();
+    assert_eq!(response.responses[0].partition_responses[0].base_offset, 2);
+
+    let address = site.node.address.clone();
+    let txn = |words: &str| {
+        let mut command = Command::new(binary());
+        command.arg("txn").args(words.split(' ')).args(["-b", &address]).output().unwrap()
+    };
+    let verdicts = || {
+        let listed = txn("list --topic t -o json").stdout;
+        let listed: Vec<serde_json::Value> = serde_json::from_slice(&listed).unwrap();
+        Vec::from_iter(
+            listed.iter().map(|it| format!("{} {}", it["hanging"], it["transactional_id"])),
+        )
+    };
+    assert_eq!(verdicts(), [r#"false "pay""#, "true null"]);
+    let describe = allow(Operation::Describe, Resource::transactional_id("pay"));
+    let denied = Acl { host: "*".to_owned(), permission: Permission::Deny, ..describe };
+    site.with(&[denied], || {
+        assert_eq!(verdicts(), ["false null", "true null"]);
+        let error = String::from_utf8(txn("abort --topic t -p 0 --start-offset 0").stderr).unwrap();
+        assert!(error.contains("is not hanging"), "{error}");
+    });
+    producer.end(true);
+}
+
+#[test]
+fn no_transaction_is_listed_as_hanging_while_a_coordinator_is_offline() {
+    let mut cluster = Cluster::start_with(|_| {
+        "transaction.partition.verification.enable=false\ntransaction.state.log.min.isr=1\n\
+         transaction.state.log.replication.factor=1\ntransaction.state.log.num.partitions=6\n"
+            .to_owned()
+    });
+    cluster.create("t", 1);
+    // The lookup creates the coordinators' topic.
+    cluster.client().describe_transaction("unknown").unwrap_err();
+    append(&cluster, "hanging", true, 0);
+    let wait_for = |cluster: &Cluster, verdict: &str| {
+        let listed = || millrace(cluster, "txn list --topic t").ok();
+        eventually(verdict, || listed().filter(|it| it.contains(verdict)));
+    };
+    wait_for(&cluster, "(hanging)");
+    cluster.stop(2);
+    wait_for(&cluster, "(coordinator unavailable)");
+    let error = millrace(&cluster, "txn abort --topic t -p 0 --start-offset 0").unwrap_err();
+    assert!(error.contains("is unavailable"), "{error}");
 }

@@ -47,24 +47,17 @@ impl Client {
     pub fn connect_with(bootstrap: &str, security: &Security) -> Result<Self, ClientError> {
         let addresses = bootstrap.split(',').map(str::trim).filter(|address| !address.is_empty());
         let addresses: Vec<String> = addresses.map(str::to_owned).collect();
-        let mut last = ClientError::Address { address: bootstrap.to_owned() };
-        for home in &addresses {
-            match Connection::open_with(home, security) {
-                Ok(connection) => {
-                    return Ok(Self {
-                        home: home.clone(),
-                        connections: BTreeMap::from([(home.clone(), connection)]),
-                        addresses: BTreeMap::new(),
-                        bootstrap: addresses,
-                        security: security.clone(),
-                    });
-                }
-                // This address has never responded, so it may not be a broker.
-                Err(ClientError::Closed { address }) => last = ClientError::NoBroker { address },
-                Err(error) => last = error,
-            }
+        if addresses.is_empty() {
+            return Err(ClientError::Address { address: bootstrap.to_owned() });
         }
-        Err(last)
+        let (home, connection) = crate::bootstrap::open_any(&addresses, security)?;
+        Ok(Self {
+            home: home.clone(),
+            connections: BTreeMap::from([(home, connection)]),
+            addresses: BTreeMap::new(),
+            bootstrap: addresses,
+            security: security.clone(),
+        })
     }
 
     /// A client whose requests travel through `transport` instead of sockets.

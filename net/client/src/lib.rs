@@ -11,6 +11,7 @@ mod access;
 mod advertised;
 mod assignor;
 mod balancing;
+mod bootstrap;
 mod client;
 mod configs;
 mod connection;
@@ -88,7 +89,7 @@ pub use scanner::{Scanned, ScannedRecord, Scanner};
 pub use security::Security;
 pub use tls::SettingError;
 pub use topics::{NewTopic, Partition, Topic, TopicConfig, TopicDescription};
-pub use transactions::{OpenTransaction, Transaction, TransactionDescription};
+pub use transactions::{Coordinated, OpenTransaction, Transaction, TransactionDescription};
 pub use transport::Transport;
 #[doc(hidden)]
 pub use wait::wait_for_nodes;

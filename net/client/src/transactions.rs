@@ -2,6 +2,7 @@
 
 use crate::client::{Client, by_leader, name, narrowed, retry};
 use crate::error::ClientError;
+use protocol::coverage::{self, Coverage};
 use protocol::messages::describe_producers_request::TopicRequest;
 use protocol::messages::describe_producers_response::PartitionResponse;
 use protocol::messages::describe_transactions_response::TransactionState;
@@ -78,7 +79,38 @@ pub struct OpenTransaction {
     coordinator_epoch: i32,
 }
 
+/// What the coordinators of one node know about some producers.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct Coordinated {
+    /// The ids that the user may describe.
+    pub described: Vec<TransactionDescription>,
+    /// Also counts the other ids; `None` if the broker does not report it.
+    pub coverage: Option<Coverage>,
+}
+
 impl Client {
+    /// What one of [`Client::live_nodes`] knows about the producers of `open`, which are open on
+    /// `topic`.
+    pub fn coordinated_on(
+        &mut self,
+        node: i32,
+        topic: &str,
+        open: &[OpenTransaction],
+    ) -> Result<Coordinated, ClientError> {
+        let producers = open.iter().map(|it| it.producer_id.into()).collect();
+        let mut request = ListTransactionsRequest::default().with_producer_id_filters(producers);
+        coverage::set_topic(&mut request, topic);
+        retry(|| {
+            let response = self.node(node)?.call(&request)?;
+            ClientError::check(|| "list transactions".to_owned(), response.error_code, None)?;
+            let listed = response.transaction_states.iter();
+            let ids = Vec::from_iter(listed.map(|it| it.transactional_id.as_str()));
+            let described = self.describe_transactions_on(node, &ids)?;
+            Ok(Coordinated { described, coverage: Coverage::of(&response) })
+        })
+    }
+
     /// All transactional ids, sorted. Each node lists those that it coordinates.
     pub fn transactions(&mut self) -> Result<Vec<Transaction>, ClientError> {
         let mut all = retry(|| {

@@ -15,6 +15,7 @@ pub mod balancing;
 pub mod clients;
 pub mod codec;
 pub mod copy;
+pub mod coverage;
 pub mod fetch;
 pub mod guard;
 pub mod health;

@@ -1,5 +1,6 @@
 //! Access to transactional ids, through their coordinators, and to transaction markers.
 
+use std::collections::BTreeSet;
 use std::rc::Rc;
 use std::sync::Arc;
 
@@ -8,10 +9,12 @@ use context::Sharded;
 use coordinator_core::Marker;
 use futures_util::future::join_all;
 use limiter::Requester;
+use metadata::staleness::working_leader;
 use metadata::{FormatVersion, PartitionPlacement};
+use protocol::coverage::Coverage;
 use security::{Operation, Resource};
 use transaction_coordinator::{self as txn, ListFilter, Listing, Reply, Request, TransactionError};
-use transactions::{MarkerError, MarkerWriter, TransactionShard};
+use transactions::{MarkerError, MarkerWriter, TRANSACTIONS_TOPIC, TransactionShard};
 
 use super::{Authorized, Cluster, Denied, Partition, RequestContext};
 use crate::shard::ApiShard;
@@ -54,6 +57,54 @@ impl RequestContext {
         &self,
         filter: ListFilter,
     ) -> Result<Vec<Listing>, TransactionError> {
+        let may_describe =
+            |id: &str| self.allows(Operation::Describe, Resource::transactional_id(id));
+        self.list_transactions_where(filter, may_describe).await
+    }
+
+    /// The partitions of `topic` in the transactions of these producers, whatever their ids; `None`
+    /// unless the client may read the topic. Such a client sees those transactions open anyway.
+    pub async fn transaction_coverage(
+        &self,
+        topic: &str,
+        producer_ids: BTreeSet<i64>,
+    ) -> Result<Option<Coverage>, TransactionError> {
+        if !self.allows(Operation::Read, Resource::topic(topic)) {
+            return Ok(None);
+        }
+        let leaders = self.coordinator_leaders();
+        let filter = ListFilter { producer_ids: Some(producer_ids), ..ListFilter::default() };
+        let mut covered = Vec::new();
+        for listing in self.list_transactions_where(filter, |_| true).await? {
+            let (coordinators, requester) = (coordinators(&self.shard), self.requester());
+            let id = &*listing.transactional_id;
+            match (Transaction { coordinators, requester, id }).describe().await {
+                Ok(found) => {
+                    let partitions = found.partitions.get(topic).into_iter().flatten();
+                    covered.extend(partitions.map(|index| (found.producer.id, *index)));
+                }
+                Err(TransactionError::TransactionalIdNotFound) => {}
+                Err(error) => return Err(error),
+            }
+        }
+        match self.coordinator_leaders() == leaders {
+            true => Ok(Some(Coverage { leaders, covered })),
+            false => Err(TransactionError::CoordinatorNotAvailable),
+        }
+    }
+
+    fn coordinator_leaders(&self) -> Vec<Option<i32>> {
+        let image = self.shard.image();
+        let Some(topic) = image.topic(TRANSACTIONS_TOPIC) else { return Vec::new() };
+        let placements = (0..).map_while(|index| image.placement(topic, index));
+        placements.map(|it| working_leader(&image, &it).map(|leader| leader.0)).collect()
+    }
+
+    async fn list_transactions_where(
+        &self,
+        filter: ListFilter,
+        is_wanted: impl Fn(&str) -> bool,
+    ) -> Result<Vec<Listing>, TransactionError> {
         let (shard, request) = (coordinators(&self.shard), Request::List(Arc::new(filter)));
         let calls = self.own_shards().map(|to| {
             let request = request.clone();
@@ -63,10 +114,8 @@ impl RequestContext {
         for response in join_all(calls).await.into_iter().flatten() {
             match response.flatten() {
                 Ok(Reply::Listed(listed)) => {
-                    listings.extend(listed.into_iter().filter(|it| {
-                        let id = Resource::transactional_id(&it.transactional_id);
-                        self.allows(Operation::Describe, id)
-                    }));
+                    listings
+                        .extend(listed.into_iter().filter(|it| is_wanted(&it.transactional_id)));
                     runtime::task::yield_if_slice_used().await;
                 }
                 Ok(other) => unreachable!("{other:?} is not a list of transactions"),

@@ -4,9 +4,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{SystemTime, UNIX_EPOCH};
 
+use cli::CoordinatorSurvey;
 use client::{Client, ErrorCode, OpenTransaction, Transaction, TransactionDescription};
+use metadata::Image;
 use metadata::staleness::{may_be_stale, working_leader};
-use metadata::{Image, NodeId};
 use security::{Operation, Resource};
 use serde_json::{Value, json};
 
@@ -25,6 +26,7 @@ struct Listing {
     ids: Vec<(i32, Transaction)>,
     /// By producer id.
     open: BTreeMap<i64, TransactionDescription>,
+    responded: BTreeSet<i32>,
     failures: Vec<Failure>,
 }
 
@@ -37,8 +39,10 @@ impl Listing {
             let described = client.describe_transactions_on(node, &ids)?;
             Ok((listed, described))
         })?;
-        let mut listing = Listing { ids: Vec::new(), open: BTreeMap::new(), failures };
+        let (open, responded) = (BTreeMap::new(), BTreeSet::new());
+        let mut listing = Listing { ids: Vec::new(), open, responded, failures };
         for (node, (listed, described)) in responses {
+            listing.responded.insert(node);
             listing.ids.extend(listed.into_iter().map(|it| (node, it)));
             listing.open.extend(described.into_iter().map(|it| (it.producer_id, it)));
         }
@@ -131,10 +135,10 @@ fn confirm(
     let before = coordinators(&*call.image()?);
     let listing = Listing::of(nodes, &mut client)?;
     let image = call.image()?;
-    let has_responded = |leader: &Option<NodeId>| {
-        leader.is_some_and(|id| listing.failures.iter().all(|it| it.node != id.0))
-    };
-    if may_be_stale(&image) || coordinators(&image) != before || !before.iter().all(has_responded) {
+    let leaders = vec![before, coordinators(&image)];
+    let survey = CoordinatorSurvey { leaders, responded: listing.responded.clone() };
+    if may_be_stale(&image) || suspects.iter().any(|it| survey.hangs(listing.covers(it)).is_none())
+    {
         return Ok(None);
     }
     suspects.retain(|it| !listing.covers(it));
@@ -149,9 +153,9 @@ fn confirm(
 }
 
 /// The leader of each partition of the coordinators' topic.
-fn coordinators(image: &Image) -> Vec<Option<NodeId>> {
+fn coordinators(image: &Image) -> Vec<Option<i32>> {
     let Some(topic) = image.topic(STATE_TOPIC) else { return Vec::new() };
-    placements(image, topic).map(|placement| working_leader(image, &placement)).collect()
+    placements(image, topic).map(|it| working_leader(image, &it).map(|id| id.0)).collect()
 }
 
 /// The age of the open transaction, by the node's clock: a browser's may be wrong.

@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use bounded_regex::{Dfa, Flags, parse_re2};
 use protocol::messages::list_transactions_response::TransactionState;
 use protocol::messages::{ListTransactionsRequest, ListTransactionsResponse, ProducerId};
-use protocol::{ErrorCode, StrBytes};
+use protocol::{ErrorCode, StrBytes, coverage};
 use runtime::task::{collect_sliced, compute, yield_if_slice_used};
 use transaction_coordinator::{ListFilter, TransactionState as State};
 
@@ -25,7 +25,8 @@ pub async fn handle(
     ctx: RequestContext,
     request: ListTransactionsRequest,
 ) -> ListTransactionsResponse {
-    let response = ListTransactionsResponse::default();
+    let mut response = ListTransactionsResponse::default();
+    let covered_topic = coverage::topic(&request).map(str::to_owned);
     let pattern = request.transactional_id_pattern.as_deref().filter(|it| !it.is_empty());
     let pattern = match pattern.map(str::to_owned) {
         Some(pattern) => match compute(move || compile(&pattern)).await {
@@ -40,6 +41,13 @@ pub async fn handle(
         State::ALL.into_iter().filter(|it| names.remove(&StrBytes::from_static_str(it.name())));
     let producer_ids: BTreeSet<i64> =
         collect_sliced(request.producer_id_filters.iter().map(|id| id.0)).await;
+    if let Some(topic) = covered_topic {
+        match ctx.transaction_coverage(&topic, producer_ids.clone()).await {
+            Ok(Some(coverage)) => coverage.add_to(&mut response),
+            Ok(None) => {}
+            Err(error) => return response.with_error_code(error.code().code()),
+        }
+    }
     let filter = ListFilter {
         states: has_states.then(|| states.collect()),
         producer_ids: Some(producer_ids).filter(|ids| !ids.is_empty()),
