@@ -25,7 +25,9 @@ use super::file_access;
 pub enum Level {
     /// No change is needed.
     Good,
-    /// The broker works, but more slowly or with less headroom.
+    /// A change would only lower the latency.
+    Latency,
+    /// The broker works, but with a risk or with less headroom.
     Advice,
     /// The broker cannot start.
     Fatal,
@@ -35,9 +37,15 @@ impl Level {
     fn name(self) -> &'static str {
         match self {
             Level::Good => "ok",
+            Level::Latency => "latency",
             Level::Advice => "advice",
             Level::Fatal => "FATAL",
         }
+    }
+
+    /// Scripts know three levels, so the JSON marks advice on latency with a field of its own.
+    fn json_name(self) -> &'static str {
+        if self == Level::Latency { Level::Advice.name() } else { self.name() }
     }
 }
 
@@ -57,6 +65,7 @@ impl Finding {
     pub(super) fn from_json(row: &Value) -> Option<Finding> {
         let levels = [Level::Good, Level::Advice, Level::Fatal];
         let level = levels.into_iter().find(|level| row["level"] == level.name())?;
+        let level = if row["for_latency"] == true { Level::Latency } else { level };
         let subject = row["subject"].as_str()?.to_owned().leak();
         Some(Finding { subject, level, text: row["text"].as_str()?.to_owned() })
     }
@@ -68,6 +77,10 @@ pub(super) fn good(subject: &'static str, text: impl Into<String>) -> Finding {
 
 pub(super) fn advice(subject: &'static str, text: impl Into<String>) -> Finding {
     Finding { subject, level: Level::Advice, text: text.into() }
+}
+
+pub(super) fn for_latency(subject: &'static str, text: impl Into<String>) -> Finding {
+    Finding { subject, level: Level::Latency, text: text.into() }
 }
 
 pub(super) fn fatal(subject: &'static str, text: impl Into<String>) -> Finding {
@@ -122,17 +135,17 @@ pub(super) fn start_error(options: Options) -> Option<StartError> {
 
 fn realtime() -> Finding {
     match start_error(Options { realtime: Realtime::Priority(1), ..Options::default() }) {
-        Some(StartError::Realtime { source, .. }) => advice(
+        Some(StartError::Realtime { source, .. }) => for_latency(
             "scheduling",
             format!(
                 "no real-time priority ({source}), so other programs delay the shards; set \
-                 `LimitRTPRIO=1` in the systemd unit or grant CAP_SYS_NICE"
+                 `LimitRTPRIO=1`, as the supplied systemd unit does, or grant CAP_SYS_NICE"
             ),
         ),
         Some(StartError::NotOnGlommio { .. }) => {
             good("scheduling", "glommio's shards run in the ordinary class")
         }
-        Some(_) => advice("scheduling", "unknown until a shard starts"),
+        Some(_) => for_latency("scheduling", "unknown until a shard starts"),
         None => good("scheduling", "shards get real-time priority while they are lightly loaded"),
     }
 }
@@ -140,20 +153,24 @@ fn realtime() -> Finding {
 fn cpu_latency() -> Finding {
     let wanted = CpuLatency::AtMost(Duration::ZERO);
     match start_error(Options { cpu_latency: wanted, ..Options::default() }) {
-        Some(StartError::CpuLatency { source }) => advice(
+        Some(StartError::CpuLatency { source }) => for_latency(
             "wake-up",
             format!(
                 "CPUs halt between synced writes ({source}); give the broker's user write access \
-                 to /dev/cpu_dma_latency, and each write is some tens of microseconds faster"
+                 to /dev/cpu_dma_latency, as the supplied systemd unit does, and each write is some \
+                 tens of microseconds faster"
             ),
         ),
-        Some(_) => advice("wake-up", "unknown until a shard starts"),
+        Some(_) => for_latency("wake-up", "unknown until a shard starts"),
         None => good("wake-up", "CPUs are kept awake while synced writes come in"),
     }
 }
 
 pub(super) fn to_json(findings: &[Finding]) -> Value {
-    let row = |f: &Finding| json!({"subject": f.subject, "level": f.level.name(), "text": f.text});
+    let row = |f: &Finding| {
+        let (level, for_latency) = (f.level.json_name(), f.level == Level::Latency);
+        json!({"subject": f.subject, "level": level, "for_latency": for_latency, "text": f.text})
+    };
     findings.iter().map(row).collect()
 }
 
@@ -235,8 +252,8 @@ fn open_files(trial: &Trial) -> Finding {
         Some((_, hard)) => advice(
             "open files",
             format!(
-                "the hard limit is {hard}; set `LimitNOFILE=1048576` in the systemd unit for \
-                 many connections"
+                "the hard limit is {hard}; for many connections, set `LimitNOFILE=1048576`, as \
+                 the supplied systemd unit does"
             ),
         ),
         None => advice("open files", "the limit cannot be read from /proc/self/limits"),
@@ -254,7 +271,7 @@ fn locked_memory() -> Finding {
             "locked memory",
             format!(
                 "the hard limit is {hard} bytes, and some kernels count io_uring's rings against \
-                 it; set `LimitMEMLOCK=infinity` in the unit"
+                 it; set `LimitMEMLOCK=infinity`, as the supplied systemd unit does"
             ),
         ),
         None => advice("locked memory", "the limit cannot be read from /proc/self/limits"),
@@ -264,7 +281,7 @@ fn locked_memory() -> Finding {
 fn cpus(count: usize) -> Finding {
     let governor = read("/sys/devices/system/cpu/cpu0/cpufreq/scaling_governor");
     match governor.as_deref() {
-        Some("powersave") => advice(
+        Some("powersave") => for_latency(
             "cpus",
             format!(
                 "{count} usable, governor powersave; run `cpupower frequency-set -g performance` \
@@ -287,7 +304,7 @@ fn fresh_memory() -> Finding {
     let devices = fs::read_dir("/sys/bus/virtio/drivers/virtio_balloon").into_iter().flatten();
     let features = devices.flatten().filter_map(|device| read(device.path().join("features")));
     match features.into_iter().any(|bits| reports_free_pages(&bits)) {
-        true => advice(
+        true => for_latency(
             "memory",
             "this virtual machine returns free pages to its host (free page reporting) and stalls \
              when it reuses one, for milliseconds per huge page; disable free page reporting on \
@@ -363,7 +380,7 @@ fn storage(dir: &Path) -> Vec<Finding> {
     };
     findings.push(match fs_type.as_str() {
         "xfs" => good("file system", "xfs"),
-        "ext4" => advice("file system", "ext4 works; xfs has fewer latency outliers"),
+        "ext4" => for_latency("file system", "ext4 works; xfs has fewer latency outliers"),
         "tmpfs" => advice("file system", "tmpfs loses everything at a power failure; use a disk"),
         other => advice("file system", format!("{other} is not tested; use xfs or ext4")),
     });
@@ -371,12 +388,12 @@ fn storage(dir: &Path) -> Vec<Finding> {
     let parent_cache = format!("/sys/dev/block/{device}/../queue/write_cache");
     findings.push(match read(cache).or_else(|| read(parent_cache)).as_deref() {
         Some("write through") => good("disk cache", "write through: a sync costs a plain write"),
-        Some("write back") => advice(
+        Some("write back") => for_latency(
             "disk cache",
             "write back (volatile): each commit flushes it; drives with power-loss protection \
              commit faster",
         ),
-        _ => advice("disk cache", "the device does not report whether its cache is volatile"),
+        _ => for_latency("disk cache", "the device does not report whether its cache is volatile"),
     });
     findings
 }
@@ -409,6 +426,19 @@ mod tests {
         assert!(findings.iter().all(|f| !f.text.is_empty()));
         assert_eq!(report(&[fatal("x", "y")], true), 1);
         assert_eq!(report(&[good("x", "y"), advice("x", "z")], false), 0);
+    }
+
+    #[test]
+    fn advice_on_latency_has_its_own_label_and_stays_advice_in_json() {
+        let rows = to_json(&[for_latency("x", "y"), advice("x", "y")]);
+        for (row, label) in rows.as_array().unwrap().iter().zip(["latency", "advice"]) {
+            assert_eq!(row["level"], "advice");
+            assert_eq!(Finding::from_json(row).unwrap().level.name(), label);
+        }
+        let tuning =
+            inspect(Path::new("/tmp")).into_iter().filter(|f| f.subject == "latency tuning");
+        let levels = Vec::from_iter(tuning.map(|f| f.level));
+        assert!(!levels.is_empty() && !levels.contains(&Level::Advice), "{levels:?}");
     }
 
     #[test]

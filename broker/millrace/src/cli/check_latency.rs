@@ -12,7 +12,7 @@ use std::time::Duration;
 use runtime::cpus::{CpuPlan, Cpus, Topology, format_list, isolated_cpus, parse_list};
 use runtime::shards::{CpuLatency, Options, Pinning};
 
-use super::check::{Finding, advice, good, read};
+use super::check::{Finding, advice, for_latency, good, read};
 
 const SUBJECT: &str = "latency tuning";
 /// The longest exit from an idle state that is small against a request.
@@ -23,11 +23,14 @@ type Verdict = Result<String, String>;
 
 /// The findings for shards with these options, or by default for one shard on each allowed CPU.
 pub(super) fn inspect(root: &Path, options: Option<&Options>) -> Vec<Finding> {
+    // A node that is configured for latency needs the changes.
+    let advice = if options.is_some() { advice } else { for_latency };
     let status = read(root.join("proc/self/status")).unwrap_or_default();
     let allowed =
         status.lines().find_map(|line| parse_list(line.strip_prefix("Cpus_allowed_list:")?));
     let Some(allowed) = allowed.filter(|cpus| !cpus.is_empty()) else {
-        return vec![advice(SUBJECT, "unknown: /proc/self/status does not list the allowed CPUs")];
+        let text = "unknown: /proc/self/status does not list the allowed CPUs";
+        return vec![advice(SUBJECT, text.to_owned())];
     };
     let filled = Options { count: allowed.len(), pin: Pinning::Always, ..Options::default() };
     let plan = CpuPlan::new(&Topology::read(root, &allowed), options.unwrap_or(&filled));

@@ -16,6 +16,8 @@ const MARGIN: f64 = 1.25;
 /// With fewer writes, the p99 is a single outlier.
 const SAMPLES_MIN: usize = 100;
 const SLOW_SYNC: Duration = Duration::from_millis(2);
+/// From this p99 on, a sync is slower than a disk that spins.
+const SLOW_SYNC_TAIL: Duration = Duration::from_millis(20);
 /// From this share of the time, pauses show in the p99.
 const PAUSED_SHARE_MAX: f64 = 0.01;
 /// The upper bound of `millrace.election.timeout.ms`.
@@ -56,11 +58,29 @@ fn describe(drive: &DriveFigures) -> [Finding; 5] {
             1 => good("drive", name),
             _ => advice("drive", format!("{name}: {SHARED}")),
         },
-        good("sync", format!("{device} alone: {}", drive.alone)),
-        good("sync", format!("{device} through the commit thread: {}", drive.commit_thread)),
-        good("sync", format!("{device} through the ring: {ring}")),
+        rated("sync", drive.alone.p99, format!("{device} alone: {}", drive.alone)),
+        rated(
+            "sync",
+            drive.commit_thread.p99,
+            format!("{device} through the commit thread: {}", drive.commit_thread),
+        ),
+        rated(
+            "sync",
+            drive.ring.unwrap_or_default().p99,
+            format!("{device} through the ring: {ring}"),
+        ),
         good("bandwidth", format!("{device}: writes {}, reads {reads}", rate(drive.write_mb_s))),
     ]
+}
+
+/// A finding about syncs, which is good only if their `p99` is.
+fn rated(subject: &'static str, p99: Duration, text: String) -> Finding {
+    match p99 < SLOW_SYNC_TAIL {
+        true => good(subject, text),
+        false => {
+            advice(subject, format!("{text}; that p99 is slow: use an idle host or a faster drive"))
+        }
+    }
 }
 
 /// A node with this configuration on this host.
@@ -107,7 +127,7 @@ impl Node<'_> {
             "a synced produce takes at least p50 {p50}, p99 {p99} (the slowest drive's sync), plus \
              one network round trip, or two with replicas"
         );
-        good("expect", text)
+        rated("expect", self.slowest(|it| it.p99), text)
     }
 
     fn expected_rate(&self) -> Finding {

@@ -7,6 +7,7 @@ use host_probe::Pauses;
 
 use super::advice::findings;
 use super::figures::{DriveFigures, HostFigures, Latency};
+use crate::cli::check::Level;
 
 const NOTHING: &str = "nothing to change";
 
@@ -73,6 +74,17 @@ fn the_expected_latency_is_that_of_the_slowest_drive_on_the_configured_path() {
     host.drives[1].commit_thread = latency(300, 1_500);
     assert_reports(&host, "", "expect", "p50 300 µs, p99 1.5 ms");
     assert_reports(&host, "millrace.wal.backend=io_uring", "expect", "p50 95 µs, p99 190 µs");
+}
+
+#[test]
+fn a_slow_p99_is_not_labelled_ok() {
+    let (config, _) = NodeConfig::from_properties("node.id=1\nlog.dirs=/d0").unwrap();
+    let mut host = host(&[900.0]);
+    assert!(findings(&host, &config).iter().all(|it| it.level == Level::Good));
+    host.drives[0].commit_thread = latency(100, 103_000);
+    let slow = findings(&host, &config).into_iter().filter(|it| it.text.contains("p99 103.0 ms"));
+    let labels = Vec::from_iter(slow.map(|it| (it.subject, it.level)));
+    assert_eq!(labels, [("sync", Level::Advice), ("expect", Level::Advice)]);
 }
 
 #[test]
