@@ -94,4 +94,4 @@ pub use transaction_config::TransactionConfig;
 pub use unknown_key::UnknownKey;
 pub use validator::Validator;
 pub use value::Value;
-pub use warning::Warning;
+pub use warning::{TWO_REPLICAS_RISK, Warning};

@@ -183,6 +183,9 @@ impl Loader<'_> {
         }
         let value = parse(key, &name, &text)?;
         findings.warnings.extend(working_range::warning(&name, &value));
+        if ignored.is_none() {
+            findings.warnings.extend(Warning::for_replication_factor(&name, &value));
+        }
         findings.values.file.insert(name, text);
         Ok(())
     }

@@ -66,6 +66,7 @@ pub(crate) fn resolve(
     let mut bootstrap = bootstrap_servers(values)?;
     let me = voters.iter().find(|voter| voter.node_id == node_id);
     let advertised = me.map(|voter| voter.address.clone());
+    let is_voter = me.is_some();
     let is_standalone = values.boolean(STANDALONE);
     if bootstrap.is_empty() && voters.iter().all(|voter| voter.node_id == node_id) {
         if is_standalone {
@@ -87,7 +88,13 @@ pub(crate) fn resolve(
         None => match listeners::controller(values)? {
             Some(endpoint) => endpoint,
             None => match listeners.first() {
-                Some(first) => derived_peer_address(&first.bind, advertised.as_ref()),
+                Some(first) => {
+                    let derived = derived_peer_address(&first.bind, advertised.as_ref());
+                    if is_voter {
+                        check_voter_port_is_free(values, listeners, &derived)?;
+                    }
+                    derived
+                }
                 None => {
                     return Err(ConfigError::Missing {
                         name: "listeners",
@@ -174,6 +181,36 @@ fn derived_peer_address(bind: &Endpoint, voter: Option<&Endpoint>) -> Endpoint {
     Endpoint { host: bind.host.clone(), port }
 }
 
+/// A listener on the voter's port is meant for other nodes, but counts as a client listener unless
+/// `controller.listener.names` has its name.
+fn check_voter_port_is_free(
+    values: &BrokerValues,
+    listeners: &[Listener],
+    peer: &Endpoint,
+) -> Result<(), ConfigError> {
+    const NAMES: &str = "controller.listener.names";
+    const OWN_PORT: &str = "give the voter a port of its own";
+    let overlaps = |bind: &Endpoint| {
+        let is_same_host = bind.host == peer.host || bind.host.is_empty() || peer.host.is_empty();
+        peer.port != 0 && bind.port == peer.port && is_same_host
+    };
+    let Some(Listener { name, .. }) = listeners.iter().find(|it| overlaps(&it.bind)) else {
+        return Ok(());
+    };
+    let (key, reason) = match listeners.len() {
+        1 => (VOTERS, format!("listener {name} serves clients on this node's port; {OWN_PORT}")),
+        _ => (
+            NAMES,
+            format!(
+                "listener {name} has this node's port in {VOTERS}, but is not named here; set \
+                 `{NAMES}={name}`, or {OWN_PORT}"
+            ),
+        ),
+    };
+    let value = values.get(key).unwrap_or_default().to_owned();
+    Err(ConfigError::Rejected { name: key.to_owned(), value, reason })
+}
+
 /// `id@host:port,id@host:port`
 fn voters(values: &BrokerValues) -> Result<Vec<Voter>, ConfigError> {
     let mut voters: Vec<Voter> = Vec::new();
@@ -223,6 +260,20 @@ mod tests {
 
     const LISTENERS: &str = "listeners=PLAINTEXT://127.0.0.1:9092,CONTROLLER://127.0.0.1:19092\n\
                              controller.listener.names=CONTROLLER\n";
+
+    #[test]
+    fn a_listener_on_the_voters_port_leads_to_the_key_that_should_name_it() {
+        let file = "listeners=PLAINTEXT://:9092,CONTROLLER://:9093\n\
+                    listener.security.protocol.map=PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT\n\
+                    controller.quorum.voters=1@a:9093,2@b:9093\n";
+        for line in ["", "controller.listener.names=", "controller.listener.names=CONTROLER"] {
+            let error = quorum(&format!("{file}{line}")).unwrap_err().to_string();
+            assert!(error.contains("set `controller.listener.names=CONTROLLER`"), "{error}");
+        }
+        assert!(quorum(&format!("{file}controller.listener.names=CONTROLLER")).is_ok());
+        let error = quorum("controller.quorum.voters=1@a:9092,2@b:9092").unwrap_err().to_string();
+        assert!(error.starts_with("controller.quorum.voters=1@a:9092"), "{error}");
+    }
 
     #[test]
     fn a_sole_voter_is_a_single_node_cluster() {

@@ -9,6 +9,9 @@ use crate::value::Value;
 /// The most that one record batch can hold, whatever `max.message.bytes` allows.
 const BATCH_BYTES_MAX: i64 = 32 << 20;
 
+/// Why replication factor 2 deserves a warning. In Kafka it survives a stopped broker.
+pub const TWO_REPLICAS_RISK: &str = "a partition needs a majority of its replicas, so it goes offline when either of two nodes stops";
+
 /// One log line about one or more keys. It never contains the value of a text key.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Warning {
@@ -43,6 +46,11 @@ impl Warning {
             }
             _ => Warning::for_batch_size(key.name, &value),
         }
+    }
+
+    pub(crate) fn for_replication_factor(name: &str, value: &Value) -> Option<Warning> {
+        let is_two = name.ends_with(".replication.factor") && matches!(value, Value::Integer(2));
+        is_two.then(|| Warning::about(name, &format!("is 2: {TWO_REPLICAS_RISK}; use 3")))
     }
 
     pub(crate) fn for_batch_size(name: &str, value: &Value) -> Option<Warning> {

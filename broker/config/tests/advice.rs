@@ -41,6 +41,8 @@ fn an_instruction_that_names_a_line_fixes_the_file() {
         "broker.id=0\nzookeeper.connect=zk:2181",
         "node.id=1\nzookeeper.session.timeout.ms=5",
         "node.id=1\nwibble=1",
+        "node.id=1\nlisteners=PLAINTEXT://:1,PEERS://:2\ncontroller.quorum.voters=1@a:2,2@b:2\n\
+         listener.security.protocol.map=PLAINTEXT:PLAINTEXT,PEERS:PLAINTEXT",
         "node.id=1\nlog.retention.hour=5",
         "node.id=1\nauthorizer.class.name=kafka.security.authorizer.AclAuthorizer",
         "node.id=1\ncreate.topic.policy.class.name=com.example.Naming",
@@ -91,5 +93,18 @@ fn a_described_remedy_fixes_the_file() {
         let message = error(&file).expect(&file);
         assert!(message.contains(advice), "{message}");
         assert_eq!(error(&file.replace(old, new)), None, "{message}");
+    }
+}
+
+#[test]
+fn every_replication_factor_of_2_is_warned_about() {
+    for topics in ["default", "offsets.topic", "transaction.state.log"] {
+        let key = format!("{topics}.replication.factor");
+        let is_warned = |factor: i32| {
+            let (_, warnings) =
+                Loader::default().load(&format!("node.id=1\n{key}={factor}")).unwrap();
+            warnings.iter().any(|it| it.to_string().starts_with(&format!("{key} is 2: ")))
+        };
+        assert_eq!([1, 2, 3].map(is_warned), [false, true, false], "{key}");
     }
 }

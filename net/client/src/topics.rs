@@ -73,6 +73,15 @@ pub struct TopicConfig {
 
 impl Client {
     pub fn create_topic(&mut self, new: &NewTopic) -> Result<(), ClientError> {
+        self.create_topic_reporting_factor(new).map(drop)
+    }
+
+    /// Like [`Self::create_topic`], and returns the topic's replication factor. The broker reports
+    /// its default only to a user who may describe the topic's configs.
+    pub fn create_topic_reporting_factor(
+        &mut self,
+        new: &NewTopic,
+    ) -> Result<Option<i16>, ClientError> {
         let configs = new.configs.iter().map(|(name, value)| {
             let value = StrBytes::from_string(value.clone());
             CreatableTopicConfig::default()
@@ -90,7 +99,9 @@ impl Client {
         response.topics.iter().try_for_each(|created| {
             let what = || format!("create topic {}", new.name);
             ClientError::check(what, created.error_code, created.error_message.as_deref())
-        })
+        })?;
+        let reported = response.topics.first().map(|created| created.replication_factor);
+        Ok(reported.filter(|factor| *factor > 0).or(new.replication))
     }
 
     pub fn delete_topic(&mut self, topic: &str) -> Result<(), ClientError> {

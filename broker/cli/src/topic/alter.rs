@@ -1,6 +1,6 @@
 //! `millrace topic alter`: configs, partition count and replication factor.
 
-use super::command::pair;
+use super::command::{pair, warn_of_two_replicas};
 use super::selection::Selection;
 use crate::cluster::{self, PlanOptions};
 use crate::connect::{Connect, Output};
@@ -52,6 +52,9 @@ pub fn run(mut args: Args) -> Result<()> {
     })?;
     alter(&mut client, args, true)?;
     let mut steps = replication_steps(&mut client, args)?;
+    if args.replication == Some(2) {
+        topic.names().iter().for_each(|name| warn_of_two_replicas(name));
+    }
     if !args.dry_run {
         let mut keys = args.configs.iter().map(|(key, _)| key).chain(&args.deleted_configs);
         if let Some(key) = keys.find(|key| crate::question::can_delete_records(key)) {

@@ -2,7 +2,7 @@
 
 use super::selection::Selection;
 use crate::connect::{Connect, Output};
-use crate::output::lines;
+use crate::output::{lines, note};
 use anyhow::{Result, bail};
 use client::NewTopic;
 use serde_json::{Value, json};
@@ -22,6 +22,14 @@ pub fn pair(text: &str) -> Result<(String, String), String> {
     }
 }
 
+pub fn warn_of_two_replicas(topic: &str) {
+    note(&format!(
+        "warning: replication factor 2 survives no stopped node: {}; with three brokers, run \
+         `millrace topic alter {topic} --replication 3`",
+        config::TWO_REPLICAS_RISK
+    ));
+}
+
 /// Runs the command of each resolved topic, and prints the results.
 pub fn run_each<'a>(
     selection: &Selection,
@@ -39,7 +47,9 @@ pub fn run_each<'a>(
 fn run(command: Command<'_>) -> Result<(String, Value)> {
     match command {
         Command::Create { topic, connect } => {
-            connect.client()?.create_topic(&topic)?;
+            if connect.client()?.create_topic_reporting_factor(&topic)? == Some(2) {
+                warn_of_two_replicas(&topic.name);
+            }
             Ok((format!("created topic {}", topic.name), json!({"created": topic.name})))
         }
         Command::Delete { topic, .. } | Command::PreviewDelete { topic, .. }
