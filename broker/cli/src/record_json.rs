@@ -4,6 +4,7 @@
 //! A key or value in hex or base64 has a field that names the encoding.
 
 use crate::encoding::{Encoding, Field, Transcoder};
+use crate::time_grammar;
 use anyhow::{Context, Result, anyhow, bail};
 use clap::ValueEnum;
 use client::ReadRecord;
@@ -19,6 +20,25 @@ pub struct InputRecord {
     pub headers: Vec<(String, Option<Vec<u8>>)>,
     pub key_encoding: Option<Encoding>,
     pub value_encoding: Option<Encoding>,
+}
+
+impl InputRecord {
+    /// Describes a timestamp that seems to be in another unit than milliseconds. In seconds it is a
+    /// time in 1970, and retention would delete the record at once.
+    pub fn doubtful_timestamp(&self) -> Option<String> {
+        let given = self.timestamp_ms?;
+        let (unit, ms) = time_grammar::in_other_unit(given)?;
+        let unit = match unit {
+            "s" => "seconds",
+            "us" => "microseconds",
+            _ => "nanoseconds",
+        };
+        Some(format!(
+            "the timestamp {given}, which seems to be in {unit}; timestamps are in milliseconds, so \
+             write {ms} for {}",
+            time_grammar::show(ms)
+        ))
+    }
 }
 
 pub fn write(topic: &str, record: &ReadRecord) -> Value {
@@ -55,6 +75,10 @@ pub fn read(line: &[u8]) -> Result<InputRecord> {
     const REMEDY: &str = "write one object on each line, as `jq -c` does";
     let fields = match serde_json::from_slice(line) {
         Ok(Value::Object(fields)) => fields,
+        _ if line.trim_ascii_start().starts_with(b"[") => bail!(
+            "is not a JSON object, but begins an array; write one object on each line, as \
+             `jq -c '.[]'` does"
+        ),
         Ok(_) => bail!("is not a JSON object; {REMEDY}"),
         Err(_) if str::from_utf8(line).is_err() => bail!("is not UTF-8; save the input as UTF-8"),
         Err(error) => bail!("is not valid JSON from column {}; {REMEDY}", error.column()),
@@ -63,6 +87,8 @@ pub fn read(line: &[u8]) -> Result<InputRecord> {
     if !fields.contains_key("value") {
         bail!("has no field `value`; write \"value\": null for a tombstone");
     }
+    // A record that `consume` has printed is copied as it is.
+    let is_copy = fields.contains_key("offset");
     let mut record = InputRecord::default();
     for (name, value) in fields {
         match name.as_str() {
@@ -81,6 +107,12 @@ pub fn read(line: &[u8]) -> Result<InputRecord> {
                  partition, key_encoding, value_encoding, topic and offset"
             ),
         }
+    }
+    // Smaller units give a time in the future, which loses nothing and which the topic may allow.
+    let unit = record.timestamp_ms.and_then(time_grammar::in_other_unit);
+    let is_rejected = matches!(unit, Some(("s", _))) && !is_copy;
+    if let Some(doubt) = record.doubtful_timestamp().filter(|_| is_rejected) {
+        bail!("has {doubt}");
     }
     Ok(record)
 }
@@ -153,10 +185,23 @@ mod tests {
     }
 
     #[test]
+    fn a_timestamp_in_a_smaller_unit_is_accepted_with_a_doubt() {
+        let doubt = |timestamp: i64| {
+            let line = json!({"value": "a", "timestamp": timestamp}).to_string();
+            read(line.as_bytes()).unwrap().doubtful_timestamp()
+        };
+        assert_eq!([doubt(7), doubt(1_767_225_600_000)], [None, None]);
+        assert!(doubt(1_767_225_600_000_000).unwrap().contains("in microseconds"));
+    }
+
+    #[test]
     fn an_invalid_record_is_rejected_with_the_reason() {
         for (line, reason) in [
             ("{", "jq -c"),
-            ("[]", "not a JSON object"),
+            ("7", "not a JSON object"),
+            ("[", "begins an array"),
+            (r#" [{"value":"a"}]"#, "jq -c '.[]'"),
+            (r#"{"value":"a","timestamp":1767225600}"#, "write 1767225600000 for 2026-01-01T"),
             (r#"{"payload":"a"}"#, "no field `value`"),
             (r#"{"value":"a","Key":"b"}"#, "unknown field `Key`"),
             (r#"{"value":[256]}"#, "list of bytes"),

@@ -65,8 +65,8 @@ fn since_epoch(text: &str) -> Result<i64, TimeError> {
     let Ok(number) = text.parse::<i64>() else {
         return UNITS.into_iter().find_map(with_unit).ok_or(TimeError::Unknown);
     };
-    match plausible_unit(number) {
-        Some(("ms", _)) | None => Ok(number),
+    match in_other_unit(number) {
+        None => Ok(number),
         Some((unit, ms)) => Err(TimeError::Ambiguous(format!(
             "write @{number}{unit} for {}, or @{number}ms for milliseconds",
             show(ms)
@@ -84,6 +84,11 @@ fn plausible_unit(number: i64) -> Option<(&'static str, i64)> {
         |(_, per_second): &(_, i64)| PLAUSIBLE_SECONDS.contains(&(number / per_second));
     let (unit, per_second) = UNITS.into_iter().find(is_plausible)?;
     Some((unit, to_ms(number, per_second)?))
+}
+
+/// The unit and the time of a number that is given as milliseconds, but plausible only in another unit.
+pub fn in_other_unit(number: i64) -> Option<(&'static str, i64)> {
+    plausible_unit(number).filter(|(unit, _)| *unit != "ms")
 }
 
 /// The time that a bare number may stand for: since the epoch, or a date such as 20260131.

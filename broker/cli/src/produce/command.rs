@@ -148,7 +148,7 @@ fn copy(
     progress: &ProgressBar,
 ) -> Result<()> {
     let (mut number, mut shown, mut has_noted) = (0u64, None, false);
-    let mut skipped = 0u64;
+    let (mut skipped, mut has_doubted) = (0u64, false);
     let ended = loop {
         if shown.replace(writer.written()) != Some(writer.written()) {
             progress.set_message(format!("{} records acknowledged", writer.written()));
@@ -182,6 +182,11 @@ fn copy(
         {
             let message = format!("{} has no partition {missing}", args.topic);
             progress.suspend(|| note(&format!("millrace: {message}; placing such records by key")));
+        }
+        if !has_doubted && let Some(doubt) = record.doubtful_timestamp() {
+            has_doubted = true;
+            let message = format!("line {number} is sent as it is, but has {doubt}");
+            progress.suspend(|| note(&format!("millrace: {message}")));
         }
         write(writer, &record)?;
     };

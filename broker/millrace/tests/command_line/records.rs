@@ -53,6 +53,19 @@ fn produce_stores_exactly_the_json_that_consume_prints() {
 }
 
 #[test]
+fn a_timestamp_in_seconds_is_rejected_unless_the_record_is_a_copy() {
+    let shell = Shell::start(&["log.retention.ms=-1"]);
+    shell.write("new", br#"{"value":"a","timestamp":1767225600}"#);
+    shell.write("copy", br#"{"value":"a","timestamp":1767225600,"offset":7}"#);
+    shell.transcript(&[
+        "millrace produce t -i json < new !> so write 1767225600000 for 2026-01-01",
+        "millrace produce t -i json < copy => seems to be in seconds",
+        "millrace consume t -o json | millrace produce u -i json => 1 records written",
+    ]);
+    assert_eq!(shell.json("millrace consume u")["timestamp"], 1_767_225_600);
+}
+
+#[test]
 fn produce_sets_a_key_and_headers_and_warns_about_a_separator_that_looks_like_a_key() {
     Shell::start(&[]).transcript(&[
         "echo '55=AAPL|38=1' | millrace produce t --key AAPL -H a=1 --header b=2 == 1 records written to t",
