@@ -193,9 +193,21 @@ pub fn run(command: Command) -> Result<()> {
         Command::Add(rules) => {
             let acls = rules.acls()?;
             acls.iter().filter(|acl| acl.has_subnet()).try_for_each(Acl::validate)?;
-            rules.connect.client()?.access().create_acls(&acls)?;
+            let mut client = rules.connect.client()?;
+            client.access().create_acls(&acls)?;
             let principals = rules.allow.iter().chain(&rules.deny);
-            principals.filter_map(type_warning).for_each(|text| crate::output::note(&text));
+            principals.clone().filter_map(type_warning).for_each(|text| crate::output::note(&text));
+            for role in principals.filter(|it| it.kind() == "Role") {
+                // The ACLs exist now, so a failed lookup must not fail the command.
+                let found = client.access().roles(Some(role.name()));
+                if found.is_ok_and(|roles| roles.values().all(Vec::is_empty)) {
+                    crate::output::note(&format!(
+                        "warning: {} has no members, so only an OAuth claim can give a client that \
+                         role; `millrace role list` shows the roles that have members",
+                        printable(role.as_str())
+                    ));
+                }
+            }
             print(&acls, rules.connect.output)
         }
         Command::Remove(rules) => {

@@ -72,7 +72,8 @@ pub enum Command {
     ///
     /// Problems are: no metadata majority; fenced, unreachable, unregistered or cut-off nodes;
     /// offline or under-replicated partitions; offline replicas; fewer voters or replicas than
-    /// intended; and what the nodes report themselves. The output ends with the next steps.
+    /// intended; and what the nodes report themselves. The first line says whether clients are
+    /// served, and the output ends with the next steps.
     #[command(after_help = examples!("millrace cluster health --wait 60"))]
     Health(health::Args),
     /// List the client connections of all nodes, with their rates, throttling and recent errors

@@ -7,6 +7,7 @@
 //! The address in a `--command-config` file is not used: released scripts would otherwise reach
 //! another cluster than before. If it differs, commands warn, and destructive ones fail.
 
+use crate::error_format::with_clause;
 use crate::given::{Given, is_flag};
 use crate::output::{note, printable};
 use crate::profile::{BOOTSTRAP_KEY, Profiles};
@@ -14,7 +15,7 @@ use crate::question::{self, CONFIRM_KEY};
 use crate::security_flags::{Origin, Properties, SecurityFlags};
 use anyhow::{Result, bail};
 use clap::{Args, ValueEnum};
-use client::{Client, Security};
+use client::{Client, ClientError, Security};
 use std::sync::Once;
 
 const DEFAULT_BOOTSTRAP: &str = "localhost:9092";
@@ -61,7 +62,34 @@ pub struct Target {
 
 impl Connect {
     pub fn client(&self) -> Result<Client> {
-        self.target()?.client()
+        let Target { bootstrap, security } = self.target()?;
+        Client::connect_with(&bootstrap, &security).map_err(|error| match self.advice(&error) {
+            // Callers recognize a transient error by its type, which a clause would hide.
+            Some(advice) if !error.is_transient() => with_clause(&error.into(), &advice),
+            _ => error.into(),
+        })
+    }
+
+    /// The options to add after a failure to connect, if the profiles explain it.
+    pub fn advice(&self, error: &ClientError) -> Option<String> {
+        let in_effect = self.profile().ok()?.map(|(name, _)| name);
+        match (error, in_effect) {
+            (ClientError::NoBroker { .. }, None) => {
+                Some(match Profiles::of_user().ok().and_then(|it| it.current().ok()?) {
+                    Some(name) => format!(
+                        "add --profile {name}, because an address alone does not use the current \
+                         profile"
+                    ),
+                    None => "add --profile NAME, --command-config FILE or --tls-ca FILE".to_owned(),
+                })
+            }
+            (ClientError::Connect { .. }, Some(name))
+                if self.bootstrap.is_none() && error.is_transient() =>
+            {
+                Some(format!("to log in to another host as usual, also add --profile {name}"))
+            }
+            _ => None,
+        }
     }
 
     pub fn target(&self) -> Result<Target> {

@@ -10,8 +10,9 @@ use crate::health_report::fetch_health;
 use crate::output::{json, lines, list, note};
 use crate::progress;
 use anyhow::{Result, bail};
-use client::{Client, ClientError, Connection, DiskSpace, Health, Node, Partitions};
-use controller::health::{Finding, Report, STALLED_DISKS, Summary};
+use client::{Client, ClientError, Connection, DiskSpace, ErrorCode, Health, Node, Partitions};
+use controller::health::{Finding, Report, STALLED_DISKS, Served, Service, Summary};
+use metadata::NodeId;
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
 use std::thread;
@@ -33,6 +34,28 @@ struct Check {
     summary: Summary,
     warnings: Vec<Finding>,
     probes: Probes,
+    failure: Option<Failure>,
+}
+
+/// Why a check has no report.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Failure {
+    /// No given address responds.
+    Unreachable,
+    /// An address responds, but not to these TLS settings. A proxy before a starting node does too.
+    Mismatch,
+    /// The login or a permission was rejected, which says nothing about the cluster's health.
+    Rejected,
+}
+
+impl Failure {
+    fn reason(self) -> &'static str {
+        match self {
+            Failure::Unreachable => "no given address responds",
+            Failure::Mismatch => "this client cannot set up a connection",
+            Failure::Rejected => "the cluster rejects this login or user",
+        }
+    }
 }
 
 /// What a client finds at the advertised addresses of the brokers that are not fenced.
@@ -53,9 +76,10 @@ pub fn run(args: &Args) -> Result<()> {
         let check = match client.and_then(|mut client| Check::of(&mut client)) {
             Ok(check) => check,
             Err(error @ ClientError::Address { .. }) => return Err(error.into()),
-            Err(error) => Check::failed(&error),
+            Err(error) => Check::failed(&error, &args.connect),
         };
-        if check.is_healthy() || began.elapsed() >= Duration::from_secs(args.wait) {
+        let is_final = check.is_healthy() || check.failure == Some(Failure::Rejected);
+        if is_final || began.elapsed() >= Duration::from_secs(args.wait) {
             break check;
         }
         thread::sleep(POLL_INTERVAL);
@@ -69,10 +93,11 @@ pub fn run(args: &Args) -> Result<()> {
         false => lines(check.as_text()),
     };
     // Before the output's own error: a closed pipe counts as success.
-    if !check.is_healthy() {
-        bail!("the cluster is not healthy");
+    match check.failure {
+        None if check.is_healthy() => printed,
+        None | Some(Failure::Unreachable) => bail!("the cluster is not healthy"),
+        Some(Failure::Mismatch | Failure::Rejected) => bail!("the cluster's health is unknown"),
     }
-    printed
 }
 
 /// One check, as `cluster health -o json` prints it.
@@ -82,9 +107,10 @@ pub fn report(client: &mut Client) -> Result<Value> {
 
 /// One check for `top`: the unreachable nodes, and one line for each problem or warning.
 pub fn warnings(client: &mut Client) -> Result<(Vec<i32>, Vec<String>), ClientError> {
-    let Check { summary, warnings, probes } = Check::of(client)?;
+    let Check { summary, warnings, probes, .. } = Check::of(client)?;
+    let service = Some(Service::of(&summary)).filter(|it| it.state != Served::All);
     let messages = summary.problems.into_iter().chain(warnings).map(|it| it.message);
-    Ok((probes.unreachable, messages.collect()))
+    Ok((probes.unreachable, service.map(|it| it.message).into_iter().chain(messages).collect()))
 }
 
 impl Check {
@@ -98,13 +124,37 @@ impl Check {
         };
         let unreachable = probes.problem(&summary);
         summary.problems.extend(unreachable.into_iter().chain(problems));
-        Ok(Check { summary, warnings, probes })
+        Ok(Check { summary, warnings, probes, failure: None })
     }
 
-    fn failed(error: &ClientError) -> Check {
-        let problem = Finding::new("unreachable-bootstrap", error.to_string(), Vec::new());
-        let problems = vec![Finding { critical: true, ..problem }];
-        Check { summary: Summary { problems, ..Summary::default() }, ..Check::default() }
+    fn failed(error: &ClientError, connect: &Connect) -> Check {
+        let (failure, kind, message) = match error.code() {
+            Some(
+                ErrorCode::SaslAuthenticationFailed
+                | ErrorCode::UnsupportedSaslMechanism
+                | ErrorCode::IllegalSaslState,
+            ) => (Failure::Rejected, "login-failed", format!("the login failed: {error}")),
+            Some(ErrorCode::ClusterAuthorizationFailed) => {
+                let message = "this user lacks the permission Describe on the cluster \
+                               (CLUSTER_AUTHORIZATION_FAILED); an administrator can grant it with \
+                               `millrace acl add --allow User:NAME --operation describe --cluster`";
+                (Failure::Rejected, "not-authorized", message.to_owned())
+            }
+            _ => {
+                let failure =
+                    if error.is_transient() { Failure::Unreachable } else { Failure::Mismatch };
+                (failure, "unreachable-bootstrap", error.to_string())
+            }
+        };
+        let advice = connect.advice(error).map(|it| format!("; {it}")).unwrap_or_default();
+        let problem = Finding::new(kind, message + &advice, Vec::new());
+        let problems = vec![Finding { critical: failure != Failure::Rejected, ..problem }];
+        let summary = Summary { problems, ..Summary::default() };
+        Check { summary, failure: Some(failure), ..Check::default() }
+    }
+
+    fn service(&self) -> Service {
+        self.failure.map_or_else(|| Service::of(&self.summary), |it| Service::unknown(it.reason()))
     }
 
     fn is_healthy(&self) -> bool {
@@ -113,7 +163,13 @@ impl Check {
 
     fn as_json(&self) -> Value {
         let Summary { problems, maintenance, .. } = &self.summary;
-        let mut value = json!({ "healthy": self.is_healthy(), "problems": problems, "warnings": self.warnings });
+        let healthy = (self.failure != Some(Failure::Rejected)).then(|| self.is_healthy());
+        let mut value = json!({
+            "healthy": healthy,
+            "service": self.service(),
+            "problems": problems,
+            "warnings": self.warnings,
+        });
         if !maintenance.is_empty() {
             value["maintenance"] = json!(maintenance);
         }
@@ -122,7 +178,7 @@ impl Check {
 
     fn as_text(&self) -> Vec<String> {
         let Summary { nodes, partitions, maintenance, problems, .. } = &self.summary;
-        let mut text = Vec::new();
+        let mut text = vec![self.service().message];
         if !maintenance.is_empty() {
             text.push(format!("nodes in maintenance: {}", list(maintenance)));
         }
@@ -178,14 +234,14 @@ impl Probes {
     }
 
     /// The brokers that their peers reach, and this client does not.
-    fn problem(&self, Summary { nodes_down, problems, .. }: &Summary) -> Option<Finding> {
+    fn problem(&self, Summary { nodes_down, problems, hosts, .. }: &Summary) -> Option<Finding> {
         let nodes = self.unreachable.iter().filter(|node| !nodes_down.contains(node));
         // A node that withdraws closes the connections of its clients.
         let is_stalled = |node: &String| {
             problems.iter().any(|it| it.kind == STALLED_DISKS && it.affected.contains(node))
         };
-        let nodes = nodes.map(i32::to_string).filter(|node| !is_stalled(node)).collect();
-        let finding = Finding::listing("unreachable-nodes", "nodes that do not respond", nodes)?;
+        let nodes = nodes.filter(|id| !is_stalled(&id.to_string())).copied().map(NodeId).collect();
+        let finding = hosts.listing("unreachable-nodes", "nodes that do not respond", &nodes)?;
         // A node that has restarted without a majority serves no client, whatever its address.
         if let Some(cause) = problems.iter().find(|it| it.kind == "no-metadata-majority") {
             let Finding { kind, message, affected, .. } = finding;

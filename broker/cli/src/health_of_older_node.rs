@@ -48,10 +48,12 @@ pub fn summary(
     for it in partitions {
         let [assigned, in_sync, offline]: &[Vec<NodeId>; 3] =
             &[&it.replicas, &it.in_sync, &it.offline].map(ids);
-        let replicas = Replicas { leader: it.leader.map(NodeId), assigned, in_sync };
+        let replicas =
+            Replicas { leader: it.leader.map(NodeId), assigned, in_sync, in_sync_min: 1 };
         availability.add_partition(&it.topic, it.partition, &replicas, offline);
     }
-    Ok(availability.summary())
+    // Without `min.insync.replicas`, the counts would call a partition writable that is not.
+    Ok(Summary { topics: None, ..availability.summary() })
 }
 
 fn ids<'a, T: FromIterator<NodeId>>(nodes: impl IntoIterator<Item = &'a i32>) -> T {

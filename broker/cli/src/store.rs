@@ -1,12 +1,19 @@
 //! `millrace store confirm|clean`.
 
+use crate::cluster::POLL_INTERVAL;
 use crate::command::{Connect, Output};
 use crate::examples::examples;
+use crate::health_report::fetch_health;
 use crate::output::{done, lines};
-use anyhow::Result;
+use anyhow::{Result, bail};
 use clap::Subcommand;
-use client::RemoteStore;
+use client::{Client, RemoteStore};
+use controller::health::{Finding, Report};
 use serde_json::json;
+use std::time::{Duration, Instant};
+
+/// Each node checks its store every two seconds, and a starting node needs three checks.
+const EFFECT_WAIT_MAX: Duration = Duration::from_secs(10);
 
 #[derive(Debug, Subcommand)]
 pub enum Command {
@@ -36,11 +43,49 @@ pub fn run(command: Command) -> Result<()> {
             if force {
                 connect.confirm("take over the object store")?;
             }
-            RemoteStore::of(&mut connect.client()?).confirm(force)?;
+            let mut client = connect.client()?;
+            match unaffected_node(&mut client)? {
+                Some(node) => RemoteStore::of(&mut client).confirm_on(node, force)?,
+                None => RemoteStore::of(&mut client).confirm(force)?,
+            }
+            await_effect(&mut client)?;
             done(connect.output, "confirmed the object store", &json!({"action": "confirmed"}))
         }
         Command::Clean { dry_run, connect } => clean(&connect, dry_run),
     }
+}
+
+/// A node without a problem of the store, if another node has one. Where the store is only unmounted
+/// on one host, that host would begin a new store in the empty mount point.
+fn unaffected_node(client: &mut Client) -> Result<Option<i32>> {
+    let Report { problems, stale_nodes, .. } = fetch_health(client).unwrap_or_default();
+    let of_store = problems.iter().filter(|it| it.kind.starts_with("store-"));
+    let affected = Vec::from_iter(of_store.filter_map(|it| it.node));
+    let mut nodes = client.live_nodes()?.into_iter().map(|node| node.id);
+    let found = nodes.find(|id| !affected.contains(id) && !stale_nodes.contains(id));
+    Ok(found.filter(|_| !affected.is_empty()))
+}
+
+/// One node confirms the store that it sees. That does not help a node that sees another store.
+fn await_effect(client: &mut Client) -> Result<()> {
+    let began = Instant::now();
+    // A user who may not see the cluster's health has only the node's word.
+    while let Some(problem) = fetch_health(client).ok().and_then(asking_for_confirmation) {
+        if began.elapsed() >= EFFECT_WAIT_MAX {
+            bail!(
+                "the store was confirmed, but a problem stays, so the nodes may not all see the \
+                 same store; check the mount and millrace.remote.url of {}",
+                problem.message
+            );
+        }
+        std::thread::sleep(POLL_INTERVAL);
+    }
+    Ok(())
+}
+
+/// Other failures, such as a full store, may outlast a confirmation.
+fn asking_for_confirmation(report: Report) -> Option<Finding> {
+    report.problems.into_iter().find(|it| it.message.contains("`millrace store confirm"))
 }
 
 fn clean(connect: &Connect, dry_run: bool) -> Result<()> {

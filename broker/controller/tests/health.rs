@@ -44,7 +44,7 @@ fn a_node_that_is_down_counts_before_it_is_fenced_but_is_not_given_up() {
     let image = cluster(&[&[1, 2, 3], &[2, 3, 1]]);
     assert_eq!(problems(&image, survey(&[])), []);
     let expected = [
-        "nodes that do not respond (1): 2",
+        "nodes that do not respond (1): 2 (h)",
         "partitions without a working leader (1): t-1",
         "under-replicated partitions (1): t-0",
     ];
@@ -57,7 +57,7 @@ fn a_partition_without_its_followers_is_offline_although_the_image_has_its_leade
     image.controller = Some(NodeId(1));
     fence(&mut image, &[4, 5]);
     let expected = [
-        "fenced nodes (2): 4, 5",
+        "fenced nodes (2): 4 (h), 5 (h)",
         "partitions without a working leader (1): t-0",
         "offline replicas (2): t-0 on node 4, t-0 on node 5",
     ];
@@ -123,7 +123,7 @@ fn a_node_whose_disk_hangs_is_neither_restarted_nor_given_up() {
         let hung = NodeState { may_be_stale: true, ..reporting("stalled-disks", &["/b", "3"]) };
         let responses = [(NodeId(3), hung)].into();
         let found = problems(&image, Survey { has_majority, responses, ..survey(&[]) });
-        assert_eq!(found[0].message, "nodes whose disk hangs (1): 3 (/b)");
+        assert_eq!(found[0].message, "nodes whose disk hangs (1): 3 (h: /b)");
         assert!(found.iter().all(|it| it.next_step == found[0].next_step), "{found:?}");
         assert_eq!(found[0].command.as_deref(), Some(WAIT));
     }
@@ -133,7 +133,7 @@ fn a_node_whose_disk_hangs_is_neither_restarted_nor_given_up() {
     let report = assess(&image, THREE_VOTERS, Survey { responses, ..survey(&[]) });
     assert_eq!(report.voter_candidates, [0; 0]);
     let found = report.availability.unwrap().problems;
-    assert_eq!(found[1].message, "fenced nodes (2): 2, 3");
+    assert_eq!(found[1].message, "fenced nodes (2): 2 (h), 3 (h)");
     assert_eq!(found[1].command.as_deref(), Some("millrace cluster recover --lost-nodes 2"));
 }
 
@@ -147,8 +147,8 @@ fn every_failed_or_full_drive_is_listed_with_its_node() {
     let responses = (1..).map(NodeId).zip(states).collect();
     let found = problems(&cluster(&[&[1]]), Survey { responses, ..survey(&[]) });
     let expected = [
-        "nodes with a failed drive (1): 1 (/a, /b)",
-        "nodes whose disk is nearly full (2): 2 (/c), 3",
+        "nodes with a failed drive (1): 1 (h: /a, /b)",
+        "nodes whose disk is nearly full (2): 2 (h: /c), 3 (h)",
     ];
     assert_eq!(Vec::from_iter(found.iter().map(|it| &it.message)), expected);
     let drives = found.iter().flat_map(|it| &it.drives).map(|it| (it.node, &*it.path));
@@ -182,13 +182,15 @@ fn the_largest_intent_counts_and_a_silent_or_stale_node_is_named_and_is_no_candi
     let responses = [(NodeId(4), state(5, true)), (NodeId(5), state(3, false))].into();
     let report = assess(&cluster(&[&[1]]), THREE_VOTERS, Survey { responses, ..survey(&[3]) });
     assert_eq!((report.stale_nodes, report.voter_candidates), (vec![3, 4], vec![5]));
-    let expected =
-        ["nodes that do not respond (1): 3", "nodes that are cut off from other nodes (1): 4"];
+    let expected = [
+        "nodes that do not respond (1): 3 (h)",
+        "nodes that are cut off from other nodes (1): 4 (h)",
+    ];
     assert_problems(&report.availability.unwrap().problems, &expected, WAIT);
     let [voters, first, second] = &report.problems[..] else { panic!("{:?}", report.problems) };
     assert!(voters.message.contains("has 3 of 5 voters, and tolerates 1"), "{voters:?}");
     assert_eq!(voters.command.as_deref(), Some("millrace cluster voter add 5"));
-    assert_eq!([&first.message, &second.message], ["node 4: m", "node 5: m"]);
+    assert_eq!([&first.message, &second.message], ["node 4 (h): m", "node 5 (h): m"]);
     assert_eq!(report.warnings, report.problems[1..]);
 }
 
@@ -206,9 +208,9 @@ fn a_pending_class_is_a_warning_that_names_the_maintenance_in_its_way() {
 }
 
 #[test]
-fn a_message_names_a_few_partitions_and_the_problem_lists_all() {
+fn a_message_counts_many_partitions_and_the_problem_lists_all() {
     let found = problems(&cluster(&[&[2][..]; 100]), survey(&[2]));
-    assert!(found[1].message.ends_with("t-8, t-9, ..."), "{}", found[1].message);
+    assert_eq!(found[1].message, "partitions without a working leader (100): 100 of t");
     assert_eq!(found[1].affected.len(), 100);
 }
 
@@ -224,5 +226,5 @@ fn a_group_that_waits_for_lost_records_explains_only_its_own_silence() {
     let responses = (1..).map(NodeId).zip(states).collect();
     let report = assess(&cluster(&[&[1]]), THREE_VOTERS, Survey { responses, ..survey(&[]) });
     assert_eq!(report.stale_nodes, [3, 4]);
-    assert_problems(&report.problems, &["node 1: m"], WAIT);
+    assert_problems(&report.problems, &["node 1 (h): m"], WAIT);
 }

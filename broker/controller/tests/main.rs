@@ -2,5 +2,6 @@
 
 mod health;
 mod planned_work;
+mod service;
 mod transcripts;
 mod world;

@@ -216,11 +216,36 @@ fn a_fenced_node_is_reported_and_the_other_nodes_stay_ready() {
     eventually("the problems are reported", || {
         (problems(&cluster.bootstrap()) == expected).then_some(())
     });
+    let (_, text) = cluster_command(&cluster.bootstrap(), &["health"]);
+    let first = text.lines().next().unwrap_or_default();
+    assert!(first.starts_with("clients are partly served: ") && first.contains("two ("), "{text}");
+    assert!(
+        first.contains("node 3 (127.") && text.contains("replication factor 2 (1): two"),
+        "{text}"
+    );
     // Even after a restart, although some of its partitions cannot elect a leader.
     cluster.kill(0);
     cluster.restart(0);
     wait_ready(&cluster, 0);
     wait_ready(&cluster, 1);
+}
+
+#[test]
+fn creating_or_altering_a_topic_warns_of_two_replicas() {
+    let cluster = Cluster::start_with(|_| "default.replication.factor=2\n".to_owned());
+    for (line, is_warned) in [
+        ("create default", true),
+        ("create three --replication 3", false),
+        ("alter three --replication 2 --dry-run", true),
+    ] {
+        let mut command = Command::new(env!("CARGO_BIN_EXE_millrace"));
+        command.arg("topic").args(line.split(' ')).args(["-b", &cluster.bootstrap()]);
+        let notes = eventually(line, || {
+            Some(command.output().ok().filter(|it| it.status.success())?.stderr)
+        });
+        let notes = String::from_utf8_lossy(&notes);
+        assert_eq!(notes.contains("survives no stopped node"), is_warned, "{line}: {notes}");
+    }
 }
 
 #[test]

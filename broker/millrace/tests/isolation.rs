@@ -116,6 +116,11 @@ fn health_describe_the_console_and_the_metrics_agree_on_what_an_outage_has_taken
     let named = problems.as_array().unwrap().iter().find(|it| it["kind"] == "offline-partitions");
     assert_eq!(named.map(|it| &it["affected"]), Some(&json!(offline)), "{problems}");
     assert_eq!(console.get("overview")["problems"], problems);
+    let service = console.get("overview")["service"].take();
+    assert_eq!(
+        (&service["state"], &service["topics"][1]["offline"]),
+        (&json!("partial"), &json!(3))
+    );
     let metrics = cluster.http(0, "/metrics").1;
     assert!(
         metrics.contains("millrace_health_problems{kind=\"offline-partitions\"} 5"),

@@ -84,8 +84,9 @@ impl Bucket {
     /// What it means that the identity object is missing.
     pub fn identity_error(&self) -> StoreError {
         StoreError::Failed(format!(
-            "the store lacks {}, so it is unmounted, emptied or not this cluster's; bring it back, \
-             or run `millrace store confirm` to continue with the records that are still local",
+            "the store lacks {}, so it is unmounted, emptied or not this cluster's; bring it back \
+             on this host; only if all nodes have lost it, run `millrace store confirm` to continue \
+             with the records that are still local",
             self.layout().identity()
         ))
     }

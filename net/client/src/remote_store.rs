@@ -60,6 +60,12 @@ impl<'a> RemoteStore<'a> {
         retry(|| perform(self.0.any()?, CONFIRM, force.into_iter()))
     }
 
+    /// Like [`Self::confirm`], for the store as one of [`Client::live_nodes`] sees it.
+    pub fn confirm_on(&mut self, node: i32, force: bool) -> Result<(), ClientError> {
+        let force = force.then_some((FORCE, "true"));
+        retry(|| perform(self.0.node(node)?, CONFIRM, force.into_iter()))
+    }
+
     /// The directories of the segments and topics that a node reports as unknown.
     pub fn unknown_objects(&mut self, node: i32) -> Result<Vec<String>, ClientError> {
         let entries = self.describe(node, "", None, "unknown objects")?;

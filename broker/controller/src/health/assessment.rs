@@ -7,6 +7,7 @@ use metadata::{Image, NodeId, RaftGroupId};
 use super::availability::{Availability, Replicas, WAITING_GROUPS, supply_lost_runs};
 use super::drives::{DrivesByNode, FAILED_DISKS, FULL_DISKS, SLOW_DISKS, STALLED_DISKS, drives_of};
 use super::intent;
+use super::names::Hosts;
 use super::report::{Finding, Report, Step};
 use crate::QuorumSize;
 
@@ -53,8 +54,11 @@ pub fn assess(image: &Image, mut size: QuorumSize, mut survey: Survey) -> Report
             candidates.push(node);
         }
         size.intended = size.intended.max(state.voters_intended);
-        let name =
-            |it: Finding| Finding { message: format!("node {}: {}", node.0, it.message), ..it };
+        let label = availability.hosts.label(node);
+        let name = |it: Finding| {
+            let message = format!("node {label}: {}", it.message);
+            Finding { message, node: Some(node.0), ..it }
+        };
         let is_listed =
             |it: &Finding| [STALLED_DISKS, FAILED_DISKS, FULL_DISKS].contains(&&*it.kind);
         let problems = state.problems.into_iter().filter(|it| !is_listed(it));
@@ -66,6 +70,7 @@ pub fn assess(image: &Image, mut size: QuorumSize, mut survey: Survey) -> Report
         warnings.extend(state.warnings.into_iter().map(name).map(with_drives));
     }
     warnings.extend(intent::pending_classes(image));
+    warnings.extend(intent::two_replicas(image));
     let spares = candidates.iter().copied().filter(|node| !survey.voters.contains(node));
     let spare = spares.min_by_key(|node| image.is_in_maintenance(*node));
     let of_cluster = [
@@ -126,6 +131,7 @@ fn availability(image: &Image, survey: &Survey) -> Availability {
         full_disks: drives(FULL_DISKS),
         with_lost_runs: reporting(|it| it.problems.iter().any(|it| it.kind == WAITING_GROUPS)),
         maintenance: image.nodes_in_maintenance().collect(),
+        hosts: Hosts::of(image),
         partitions: Default::default(),
     };
     for topic in image.topics() {

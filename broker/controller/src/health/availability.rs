@@ -3,13 +3,15 @@
 //! A step names first the remedy that loses nothing. These rules need no image, so that the CLI can
 //! apply them to the Metadata response of a node whose release does not.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use metadata::staleness::{lacks_metadata_leader, working_leader};
 use metadata::{Image, NodeId, PartitionPlacement};
 
 use super::drives::{DrivesByNode, FAILED_DISKS, FULL_DISKS, STALLED_DISKS};
+use super::names::Hosts;
 use super::report::{Finding, Step, Summary, ids, named};
+use super::service::{TopicService, Topics};
 use crate::has_majority;
 
 /// The kind under which a node reports the ids of the Raft groups that wait for records it has lost.
@@ -41,12 +43,21 @@ pub struct Replicas<'a> {
     /// As in Kafka, a replica that a reassignment is still adding does not count.
     pub assigned: &'a [NodeId],
     pub in_sync: &'a [NodeId],
+    /// `min.insync.replicas`.
+    pub in_sync_min: usize,
 }
 
 impl Replicas<'_> {
     pub(super) fn of<'a>(image: &Image, placement: &'a PartitionPlacement) -> Replicas<'a> {
         let leader = working_leader(image, placement);
-        Replicas { leader, assigned: &placement.replicas, in_sync: &placement.in_sync }
+        let configured = image.topic_by_id(placement.id.topic).map(|it| &it.config);
+        let in_sync_min = configured.map_or(1, |it| it.min_insync_replicas as usize);
+        Replicas { leader, assigned: &placement.replicas, in_sync: &placement.in_sync, in_sync_min }
+    }
+
+    fn lacks_min_in_sync(&self, is_up: impl Fn(NodeId) -> bool) -> bool {
+        let in_sync = self.in_sync.iter().filter(|node| is_up(**node)).count();
+        self.in_sync_min > 1 && in_sync < self.in_sync_min.min(self.assigned.len())
     }
 
     fn health(&self, is_up: impl Fn(NodeId) -> bool) -> PartitionHealth {
@@ -83,6 +94,7 @@ pub struct Availability {
     /// Nodes that report [`WAITING_GROUPS`].
     pub with_lost_runs: BTreeSet<NodeId>,
     pub maintenance: BTreeSet<NodeId>,
+    pub hosts: Hosts,
     pub partitions: Partitions,
 }
 
@@ -90,6 +102,7 @@ pub struct Availability {
 #[derive(Debug, Default)]
 pub struct Partitions {
     count: usize,
+    topics: BTreeMap<String, TopicService>,
     offline: Impaired,
     under_replicated: Impaired,
     offline_replicas: Impaired,
@@ -145,10 +158,21 @@ impl Availability {
         }
         let is_up = |node| !self.is_down(node) && !self.is_removed(node, offline);
         let cause = || replicas.assigned.iter().filter_map(|it| self.cause_on(*it, offline)).max();
-        let (cause, impaired) = match replicas.health(is_up) {
+        let (health, lacks_min) = (replicas.health(is_up), replicas.lacks_min_in_sync(is_up));
+        let cause = if health == PartitionHealth::InSync { None } else { cause() };
+        let counts = self.partitions.topics.entry(topic.to_owned());
+        let counts = counts.or_insert_with(|| TopicService::named(topic));
+        counts.partitions += 1;
+        let impaired = match health {
             PartitionHealth::InSync => return,
-            PartitionHealth::UnderReplicated => (cause(), &mut self.partitions.under_replicated),
-            PartitionHealth::Offline => (cause(), &mut self.partitions.offline),
+            PartitionHealth::UnderReplicated => {
+                counts.read_only += usize::from(lacks_min);
+                &mut self.partitions.under_replicated
+            }
+            PartitionHealth::Offline => {
+                counts.offline += 1;
+                &mut self.partitions.offline
+            }
         };
         impaired.add(format!("{topic}-{index}"), cause);
     }
@@ -190,14 +214,14 @@ impl Availability {
         let fenced_brokers = &self.fenced & &self.brokers;
         let unreachable = &self.nodes_down() - &fenced_brokers;
         let of_nodes = |kind, title, nodes: &BTreeSet<NodeId>, cause| {
-            Some(Finding::listing(kind, title, ids(nodes))?.with(&self.step(Some(cause))))
+            Some(self.hosts.listing(kind, title, nodes)?.with(&self.step(Some(cause))))
         };
         let of_nodes_down = |kind, title, nodes: &BTreeSet<NodeId>| {
             let cause = nodes.iter().filter_map(|node| self.cause_on(*node, &[])).max()?;
             of_nodes(kind, title, nodes, cause)
         };
         let of_drives = |kind, title, drives: &DrivesByNode, step: Step| {
-            Some(drives.listing(kind, title)?.with(&step))
+            Some(drives.listing(kind, title, &self.hosts)?.with(&step))
         };
         let stalled = of_drives(
             STALLED_DISKS,
@@ -212,7 +236,7 @@ impl Availability {
             named(&self.failed_disks.nodes())
         ));
         let of_partitions = |kind, title, Impaired { names, cause }: &Impaired| {
-            Some(Finding::listing(kind, title, names.clone())?.with(&self.step(*cause)))
+            Some(Finding::of_partitions(kind, title, names.clone())?.with(&self.step(*cause)))
         };
         let critical = |finding| Finding { critical: true, ..finding };
         let cut_off = "nodes that are cut off from other nodes";
@@ -252,6 +276,8 @@ impl Availability {
             under_replicated_partitions: under_replicated.names.len(),
             nodes_down: self.nodes_down().iter().map(|node| node.0).collect(),
             maintenance: self.maintenance.iter().map(|node| node.0).collect(),
+            hosts: self.hosts.clone(),
+            topics: Some(Topics::of(&self.partitions.topics)),
             problems: problems.into_iter().flatten().collect(),
         }
     }

@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use metadata::NodeId;
 
+use super::names::Hosts;
 use super::report::{AffectedDrive, Finding, ids};
 
 /// The kind under which a node reports drives that complete no writes, or that it has withdrawn.
@@ -37,10 +38,9 @@ impl DrivesByNode {
     }
 
     /// A finding that names every node and drive, if there is any.
-    pub(super) fn listing(&self, kind: &str, title: &str) -> Option<Finding> {
-        let name = |(node, paths): (&NodeId, &BTreeSet<String>)| match paths.is_empty() {
-            true => node.0.to_string(),
-            false => format!("{} ({})", node.0, Vec::from_iter(paths.iter().cloned()).join(", ")),
+    pub(super) fn listing(&self, kind: &str, title: &str, hosts: &Hosts) -> Option<Finding> {
+        let name = |(node, paths): (&NodeId, &BTreeSet<String>)| {
+            hosts.label_with(*node, &Vec::from_iter(paths.iter().cloned()).join(", "))
         };
         let names = Vec::from_iter(self.0.iter().map(name));
         let message = format!("{title} ({}): {}", names.len(), names.join(", "));

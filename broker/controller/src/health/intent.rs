@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use metadata::{Image, NodeId, Redundancy, class_of};
 
+use super::names::topic_order;
 use super::report::{Finding, Step, examples};
 use crate::QuorumSize;
 
@@ -54,6 +55,26 @@ pub(super) fn too_few_replicas(image: &Image) -> Option<Finding> {
     Some(Finding::new("too-few-replicas", message, affected).with(&step))
 }
 
+/// Kafka's operators expect two replicas to survive a stopped node. The finding has no step, because
+/// an operator who follows the steps of an outage must not be led to copy whole topics.
+pub(super) fn two_replicas(image: &Image) -> Option<Finding> {
+    // `too_few_replicas` has the topics that are to regain a higher factor.
+    let settled = image.topics().filter(|it| image.redundancy.factor(it.id).is_none_or(|n| n <= 2));
+    let with_two = settled.filter(|topic| {
+        let mut placements = (0..).map_while(|index| image.placement(topic, index));
+        placements.any(|it| it.replicas.len() == 2 && image.reassignment_of(it.id).is_none())
+    });
+    let mut names = Vec::from_iter(with_two.map(|topic| topic.name.to_string()));
+    names.sort_by(|a, b| topic_order(a).cmp(&topic_order(b)));
+    let finding = Finding::listing("two-replicas", "topics with replication factor 2", names)?;
+    let message = format!(
+        "{}; a partition needs a majority of its replicas, so these go offline when either node \
+         stops; with three brokers, run `millrace topic alter {} --replication 3`",
+        finding.message, finding.affected[0]
+    );
+    Some(Finding { message, ..finding })
+}
+
 /// A pin is accepted before its rack has a node, so only this reveals a misspelt rack.
 pub(super) fn unknown_leader_racks(image: &Image) -> Option<Finding> {
     let known: BTreeSet<&str> = image.brokers().filter_map(|(_, it)| it.rack.as_deref()).collect();
@@ -93,5 +114,5 @@ pub(super) fn pending_classes(image: &Image) -> Option<Finding> {
         }
     };
     let title = "partitions that wait to change their millrace.class";
-    Some(Finding::listing("class-change-pending", title, affected)?.with(&step))
+    Some(Finding::of_partitions("class-change-pending", title, affected)?.with(&step))
 }

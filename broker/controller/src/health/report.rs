@@ -4,6 +4,9 @@
 use metadata::NodeId;
 use serde::{Deserialize, Serialize};
 
+use super::names::Hosts;
+use super::service::Topics;
+
 /// Subjects that a message names; `affected` lists all of them.
 const EXAMPLES_MAX: usize = 10;
 
@@ -38,6 +41,9 @@ pub struct Summary {
     pub nodes_down: Vec<i32>,
     /// No problem, or a rolling restart could not wait for health before it ends the maintenance.
     pub maintenance: Vec<i32>,
+    pub hosts: Hosts,
+    /// Absent before release 0.5.
+    pub topics: Option<Topics>,
     pub problems: Vec<Finding>,
 }
 
@@ -50,6 +56,9 @@ pub struct Finding {
     pub message: String,
     /// The nodes, partitions, replicas or directories concerned.
     pub affected: Vec<String>,
+    /// The node that reports it about itself.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub node: Option<i32>,
     /// The drives concerned, if it is about drives.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub drives: Vec<AffectedDrive>,

@@ -8,6 +8,7 @@ use super::shell::Shell;
 use crate::node::address::own_host;
 use crate::node::eventually;
 use crate::node::requests::{name, text};
+use crate::security::site::Site;
 
 #[test]
 fn a_topic_is_altered_trimmed_and_described() {
@@ -108,6 +109,33 @@ fn the_current_profile_applies_only_without_an_address() {
         "millrace profile delete login && millrace profile list -o json => \"current\": false",
         "millrace topic list --profile login !> profile login does not exist",
     ]);
+}
+
+#[test]
+fn a_failure_to_connect_names_every_address_and_the_profile_to_add() {
+    let site = Site::new();
+    let (secured, _log) = site.start("SSL", &[]);
+    let (tls, authority) = (&secured.address, site.path("ca.pem"));
+    let [first, second] = [(); 2].map(|()| format!("{}:9092", own_host()));
+    let health = "env -u MILLRACE_BOOTSTRAP millrace cluster health";
+    Shell::start(&[]).transcript(&[
+        &format!("millrace topic list -b {tls} !> uses TLS; add --profile NAME"),
+        &format!("millrace profile set prod -b {first},{second} --tls-ca {authority} => saved"),
+        "millrace profile use prod => is current",
+        &format!("{health} !> cannot connect to {first},{second} ({first}: "),
+        &format!("{health} !> also add --profile prod"),
+        &format!("{health} -b {tls} !> uses TLS; add --profile prod"),
+        &format!("{health} -b {tls} --profile prod => clients are served"),
+    ]);
+}
+
+#[test]
+fn an_acl_for_a_role_without_members_gets_a_warning() {
+    let shell = Shell::start(&[crate::access::guarded::AUTHORIZER, "super.users=User:ANONYMOUS"]);
+    shell.output("millrace role add traders alice");
+    let add = |role| shell.output(&format!("millrace acl add --allow {role} --producer --topic t"));
+    assert!(add("Role:tradres").contains("warning: Role:tradres has no members"));
+    assert!(!add("Role:traders").contains("warning"));
 }
 
 #[test]

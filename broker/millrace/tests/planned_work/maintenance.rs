@@ -46,7 +46,8 @@ fn a_node_in_maintenance_leads_only_what_no_other_can_even_after_a_restart() {
     assert_eq!(command_json(asked, &["cluster", "nodes"])[index]["maintenance"], true);
     assert_eq!(command_json(asked, &["cluster", "info"])["maintenance"], json!([id]));
     let healthy = succeeds(asked, "cluster health --wait 30");
-    assert!(healthy.starts_with(&format!("nodes in maintenance: {id}\nhealthy")), "{healthy}");
+    assert!(healthy.contains(&format!(" work\nnodes in maintenance: {id}\nhealthy")), "{healthy}");
+    assert!(healthy.starts_with("clients are served: "), "{healthy}");
     let other = format!("cluster maintenance enable {}", asked.id);
     fails(asked, &other, &format!("because node {id} is in maintenance"));
     fails(asked, &format!("cluster voter remove {}", asked.id), "those in maintenance");

@@ -203,6 +203,46 @@ fn the_first_login_on_a_new_cluster_finds_the_bootstrap_user() {
 }
 
 #[test]
+fn a_login_before_the_first_users_exist_fails_as_a_connection_that_clients_retry() {
+    let site = Site::new();
+    let settings = [
+        "millrace.format.auto.finalize=false",
+        "sasl.enabled.mechanisms=SCRAM-SHA-256",
+        "millrace.bootstrap.scram.users=SCRAM-SHA-256=[name=ada,password=right-secret]",
+    ];
+    let (node, _log) = site.start("SASL_SSL", &settings);
+    let login = ADA.replace("PLAIN", "SCRAM-SHA-256");
+    let error = site.connect(&node, "SASL_SSL", &login).err().unwrap();
+    assert!(error.is_transient() && error.code().is_none(), "{error}");
+}
+
+#[test]
+fn health_neither_waits_for_a_wrong_password_or_a_missing_acl_nor_calls_them_unhealthy() {
+    let site = Site::new();
+    let (node, log) = site.start("SASL_SSL", &[PLAIN, USERS, crate::access::guarded::AUTHORIZER]);
+    let line = "cluster health --wait 60 -o json --sasl-mechanism PLAIN --sasl-user ada";
+    let authority = site.path("ca.pem");
+    for (password, kind, words) in [
+        ("wrong-secret", "login-failed", "the login failed"),
+        ("right-secret", "not-authorized", "Describe on the cluster"),
+    ] {
+        let more = ["--sasl-password", password, "-b", &node.address, "--tls-ca", &authority];
+        let output = millrace(&Vec::from_iter(line.split(' ').chain(more)), "");
+        let errors = String::from_utf8_lossy(&output.stderr);
+        assert!(
+            output.status.code() == Some(1) && errors.contains("health is unknown"),
+            "{errors}"
+        );
+        let report: serde_json::Value = serde_json::from_slice(&output.stdout).unwrap();
+        assert!(report["healthy"].is_null() && report["service"]["state"] == "unknown", "{report}");
+        let problem = &report["problems"][0];
+        assert!(problem["kind"] == kind && problem.to_string().contains(words), "{report}");
+    }
+    log.wait_for("wrong password");
+    assert_eq!(log.so_far().matches("wrong password").count(), 1);
+}
+
+#[test]
 fn scram_users_log_in_with_kcat_and_the_client_and_acls_apply_to_their_principal() {
     let site = Site::new();
     let (node, log) = site.start(

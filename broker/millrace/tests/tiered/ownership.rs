@@ -8,7 +8,7 @@ use protocol::ErrorCode;
 use super::site::*;
 use super::tiers::*;
 use crate::formation::in_role;
-use crate::node::place::{places, voters};
+use crate::node::place::{self, places, voters};
 use crate::node::records::{self, assert_once_each, create, read_all};
 use crate::node::requests::{alter_topic, delete_records};
 use crate::node::segments::{flip_bit, segment_files};
@@ -189,6 +189,31 @@ fn local_records_outlive_an_emptied_store_and_are_uploaded_again_once_it_is_conf
     let new = Node::start(&site.path("new"), 1, &PROMPT);
     succeeds(&new, &["restore", &site.url()]);
     assert_eq!(read(&new.address), Vec::from_iter(0..40));
+}
+
+#[test]
+fn a_confirmation_fails_while_one_node_sees_another_store() {
+    let site = Site::new();
+    let all = places(site.dir.path(), &[1, 2, 3]);
+    let store = site.settings.join("\n");
+    let settings = format!("{}\nremote.log.storage.system.enable=true\n{store}\n", voters(&all));
+    let mut nodes = place::start_all(&all, &settings);
+    let create = ["topic", "create", "t", "-c", "remote.storage.enable=true"];
+    eventually("the format version", || millrace(&nodes[0], &create).0.then_some(()));
+    site.directory();
+    nodes.remove(2).kill();
+    let unmounted = format!("file://{}", site.path("unmounted").display());
+    nodes.push(all[2].start(&settings.replace(&site.url(), &unmounted)));
+    wait_for_problem(&nodes[0], "store-failing");
+
+    let output = eventually("the node accepts the confirmation", || {
+        let (is_ok, output) = millrace(&nodes[2], &["store", "confirm"]);
+        assert!(!is_ok, "{output}");
+        output.contains("a problem stays").then_some(output)
+    });
+    assert!(output.contains("of node 3 ("), "{output}");
+    let written = fs::read_dir(site.path("unmounted")).map_or(0, Iterator::count);
+    assert_eq!(written, 0, "nothing is written to the mount point");
 }
 
 #[test]

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use cli::fetch_health;
+use controller::health::Service;
 use metadata::NodeId;
 use metadata::staleness::{may_be_stale, working_leader};
 use security::{Operation, Resource};
@@ -22,6 +23,8 @@ pub fn get(call: &Call<'_>) -> Result<Value> {
     let mut health = report.availability.unwrap_or_default();
     health.problems.iter_mut().for_each(|problem| problem.affected.truncate(AFFECTED_MAX));
     health.problems.extend(report.problems);
+    let mut service = Service::of(&health);
+    service.topics.truncate(AFFECTED_MAX);
     let (recent, image) = (call.console.load.recent(), call.image()?);
     let (mut replicas, mut led) = (BTreeMap::<NodeId, u64>::new(), BTreeMap::<NodeId, u64>::new());
     for placement in image.topics().flat_map(|topic| placements(&image, topic)) {
@@ -54,6 +57,7 @@ pub fn get(call: &Call<'_>) -> Result<Value> {
         "controller": controller.map(|id| id.0),
         "stale": may_be_stale(&image),
         "staleNodes": report.stale_nodes,
+        "service": service,
         "problems": health.problems,
         "warnings": report.warnings,
         "unmatchedMasks": may_see_configs.then(|| unmatched_masks(&call.console.broker)),
