@@ -27,7 +27,7 @@ install_tools() {
     command -v curl >/dev/null || wanted+=(curl)
     [ -d /usr/lib/postgresql ] || wanted+=(postgresql)
   fi
-  if [[ " $* " =~ \ (packages|image|compose|helm|kubernetes|migration|examples|tutorial|clusters|recovery|disks|c-client|c-abi|bindings|telemetry)\  ]]; then
+  if [[ " $* " =~ \ (packages|image|compose|helm|kubernetes|migration|examples|tutorial|clusters|recovery|backup|disks|c-client|c-abi|bindings|telemetry)\  ]]; then
     for need in ip:iproute2 curl:curl openssl:openssl man:man-db systemd-analyze:systemd pkg-config:pkg-config; do
       command -v "${need%:*}" >/dev/null || wanted+=("${need#*:}")
     done

@@ -3,7 +3,7 @@
 import json
 import shutil
 import ssl
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import Any
 
@@ -41,7 +41,7 @@ class Operator:
     def __init__(self) -> None:
         self.network = prepare()
         install_script("kafka-topics.sh", "org.apache.kafka.tools.TopicCommand")
-        self.page = Runbook("docs/operate/clusters.md").commands
+        self.page: Mapping[str, Sequence[str]] = Runbook("docs/operate/clusters.md").commands
         self.init, self.copy, self.install, *self.usage = self.page["Three secured hosts"]
         self.hosts: list[RemoteHost] = []
 

@@ -9,19 +9,16 @@ from typing import Any
 
 from clusters import FOLDER, ask
 from containers import Network
-from host import WORK, Failure, eventually, expect, expect_mention, run, sh, stop
+from host import eventually, expect, expect_mention, run
 from loop_disks import MIB, Disk
 from remote_hosts import ENVIRONMENT, RemoteHost, type_command
+from secured_cluster import SecuredCluster, init_command, new_store
 
 RESERVE_BYTES = 16 * MIB
 SETTINGS = (
     f"millrace.disk.reserve.bytes={RESERVE_BYTES}",
     f"millrace.wal.file.bytes={2 * MIB}",
-    f"millrace.memory.bytes={256 * MIB}",
     "millrace.checkpoint.interval.ms=2000",
-    "millrace.shards=1",
-    "offsets.topic.num.partitions=3",
-    "remote.log.storage.system.enable=true",
 )
 
 
@@ -57,12 +54,6 @@ class Node(RemoteHost):
         self.stop()
         self.start()
 
-    def stop(self) -> None:
-        stop(self.node)
-
-    def log(self) -> str:
-        return (WORK / f"{self.name}.log").read_text()
-
     def await_log(self, phrase: str, after: str) -> None:
         """`after` is an earlier state of the log."""
         eventually(lambda: expect_mention(self.log()[len(after) :], phrase), self.node)
@@ -77,41 +68,16 @@ class Node(RemoteHost):
         return self.disks[self.directory(partition).parents[1].name]
 
 
-class Cluster:
-    """Its profile is the current one. `log_dirs` is the line for the nodes' files."""
+class Cluster(SecuredCluster[Node]):
+    """`log_dirs` is the line for the nodes' files."""
+
+    # Unlike profile.properties, this file does not make destructive commands ask first.
+    PROFILE = "client.properties"
 
     def __init__(self, network: Network, hosts: dict[str, str], log_dirs: str) -> None:
-        store = sh("store=$(mktemp -d -p $1); chown millrace $store; echo $store", WORK).strip()
-        settings = " ".join(f"--set {line}" for line in (log_dirs, f"millrace.remote.url=file://{store}", *SETTINGS))
-        type_command(f"rm -rf {FOLDER}; millrace cluster init {' '.join(hosts)} {settings}")
-        self.nodes = [Node(network, name, file_system) for name, file_system in hosts.items()]
-        for node in self.nodes:
-            type_command(f"scp -r {FOLDER}/hosts/{node.name} root@{node.name}:")
-            node.type(f"sh {node.name}/install.sh")
-            node.start()
-        # Unlike profile.properties, this file does not make destructive commands ask first.
-        profile = self.nodes[0].name
-        type_command(f"millrace profile set {profile} --command-config {FOLDER}/admin/client.properties")
-        type_command(f"millrace profile use {profile}")
-        self.await_health()
-
-    def await_health(self) -> None:
-        """Also waits for restarted nodes, which the others may not have missed yet."""
-
-        def check() -> None:
-            for node in self.nodes:
-                node.type("curl -sf http://127.0.0.1:9644/ready")
-            type_command("millrace cluster health")
-
-        eventually(check, *(node.node for node in self.nodes))
-
-    def await_problem(self, kind: str) -> None:
-        def check() -> None:
-            report = json.loads(type_command("millrace cluster health -o json 2>/dev/null || true") or "{}")
-            if kind not in [problem["kind"] for problem in report.get("problems", [])]:
-                raise Failure(f"health does not report {kind}: {report}")
-
-        eventually(check, self.nodes[0].node)
+        nodes = [Node(network, name, file_system) for name, file_system in hosts.items()]
+        type_command(f"rm -rf {FOLDER}; {init_command(nodes, [log_dirs, *new_store(), *SETTINGS])}")
+        super().__init__(nodes, profile=nodes[0].name)
 
 
 def drives(node_id: int) -> dict[str, Any]:

@@ -120,7 +120,7 @@ def corrupt_records(page: Runbook, cluster: Cluster) -> Iterator[str]:
     yield "a corrupt segment is repaired from another replica, and a missing index is rebuilt"
 
     expect_failure("CORRUPT_MESSAGE", lambda: type_command("millrace consume orders >/dev/null"))
-    node.type(f"{restore} --server-config /etc/millrace/server.properties")
+    type_command(f"{restore} --server-config {FOLDER}/hosts/host-a/server.properties")
     orders.check(suffix=".restored")
     type_command(f"{seek} billing --topic orders --to {int(third.stem)}")
     orders.check(int(third.stem), options="--group billing")

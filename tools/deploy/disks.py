@@ -3,7 +3,6 @@
 `DISKS_PARTS` names the parts to run, separated by spaces; the default is all.
 """
 
-import os
 from collections.abc import Iterator
 
 from clusters import FOLDER
@@ -11,9 +10,9 @@ from disk_cluster import Cluster
 from disk_repairs import corrupt_records, full_disk, offline_replica, single_node
 from disk_replacement import failed_drive, only_disk, single_replica, use_drives
 from guide import Runbook
-from host import expect, expect_mention, sh
+from host import choose_parts, expect, expect_mention, sh
 from remote_hosts import ROOTS, prepare, type_command
-from traffic import Traffic
+from traffic import PARTITIONS, Traffic
 
 HOSTS = {"host-a": "ext4", "host-b": "xfs", "host-c": "ext4"}
 # Each part leaves the cluster as it found it, except for the last.
@@ -22,8 +21,7 @@ CLUSTER_PARTS = (use_drives, failed_drive, single_replica, full_disk, offline_re
 
 def checks() -> Iterator[str]:
     known = [part.__name__ for part in (*CLUSTER_PARTS, single_node)]
-    chosen = os.environ.get("DISKS_PARTS", "").split() or known
-    expect([name for name in chosen if name not in known], [])
+    chosen = choose_parts("DISKS_PARTS", known)
     page, network = Runbook("docs/operate/disks.md"), prepare()
     # Running nodes then see each mount and unmount, and their open files make an unmount fail.
     sh("mkdir $1; mount --bind $1 $1; mount --make-shared $1", ROOTS)
@@ -32,7 +30,7 @@ def checks() -> Iterator[str]:
     cluster = Cluster(network, HOSTS, log_dirs)
     expect_mention(type_command(page.take("Disks")), "healthy")
     expect(type_command(page.take("Disks")).count("online"), 9)
-    type_command("millrace topic create payments --partitions 6")
+    type_command(f"millrace topic create payments --partitions {PARTITIONS}")
     traffic = Traffic(FOLDER / "admin", "payments")
     yield "three secured nodes run on three mounted drives each"
     for part in CLUSTER_PARTS:

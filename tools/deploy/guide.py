@@ -26,25 +26,51 @@ def sections(page: str) -> dict[str, list[Block]]:
     return found
 
 
+class Command(str):
+    """A command of a page, with the output that the page shows for it."""
+
+    sample = ""
+
+    def missing_from(self, printed: str) -> list[str]:
+        """The lines of the sample that the command has not printed, whatever their numbers, times and ids."""
+
+        def shape(text: str) -> str:
+            return " ".join(re.sub(r"[\w-]{22,}|\d[\d.,:TZ-]*", "#", text).split())
+
+        shown = [line.strip() for line in self.sample.splitlines()]
+        return [line for line in shown if line != "..." and shape(line) not in shape(printed)]
+
+
 class Runbook:
     """Hands out the commands of a page one by one, each section's in order.
 
     A command is a fenced block, an indented line, or `millrace ...` in a sentence. The text of a link only names one.
+    An indented line that begins with `$` is a command whose output follows.
     """
 
-    FORMS = re.compile(r"^ *```\w*\n((?s:.*?))^ *```|^ {4,}(\S.*)|(?<!\[)`(millrace\s[^`]+)`", re.MULTILINE)
+    FORMS = re.compile(
+        r"^ *```\w*\n((?s:.*?))^ *```"
+        r"|^( {4,})\$ (.*)((?:\n+\2(?!\$ ).*)*)"
+        r"|^ {4,}(\S.*)"
+        r"|(?<!\[)`(millrace\s[^`]+)`",
+        re.MULTILINE,
+    )
 
     def __init__(self, page: str) -> None:
-        self.commands: dict[str, list[str]] = {}
+        self.commands: dict[str, list[Command]] = {}
         for section in split_at_headings(page):
-            for fenced, indented, inline in self.FORMS.findall(section):
-                command = fenced or indented or " ".join(inline.split())
+            for fenced, _, prompted, sample, indented, inline in self.FORMS.findall(section):
+                command = Command(fenced or prompted or indented or " ".join(inline.split()))
+                command.sample = sample
                 self.commands.setdefault(section.split("\n")[0], []).append(command)
 
-    def take(self, heading: str) -> str:
-        if not self.commands.get(heading):
-            raise LookupError(f"the page has no further command under {heading!r}")
-        return self.commands[heading].pop(0)
+    def take(self, heading: str, phrase: str = "") -> Command:
+        """The section's next command that has this phrase."""
+        for command in self.commands.get(heading, []):
+            if phrase in command:
+                self.commands[heading].remove(command)
+                return command
+        raise LookupError(f"the page has no further command with {phrase!r} under {heading!r}")
 
     def unused(self) -> list[str]:
         return [command for commands in self.commands.values() for command in commands]

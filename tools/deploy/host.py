@@ -87,6 +87,13 @@ def eventually(check: Callable[[], object], *needed: Process) -> None:
             time.sleep(min(0.2 + waited / 5, 4))
 
 
+def choose_parts(variable: str, known: list[str]) -> list[str]:
+    """The parts of a suite that this environment variable names, separated by spaces, or else all."""
+    chosen = os.environ.get(variable, "").split() or known
+    expect([name for name in chosen if name not in known], [])
+    return chosen
+
+
 def lines(prefix: str, count: int) -> str:
     return "".join(f"{prefix}-{number}\n" for number in range(count))
 

@@ -1,6 +1,7 @@
 """Hosts that an operator reaches with `ssh` and `scp`, each with its own network and directories.
 
 Those two programs and `systemctl` are stand-ins. A node runs the unit's command as the unit's user.
+A host has none of the operator's profiles.
 """
 
 import shlex
@@ -8,13 +9,14 @@ import shutil
 from pathlib import Path
 
 from containers import Network
-from host import BINARY, REPOSITORY, WORK, Process, expect_mention, overlay_system_directories, run, sh, spawn
+from host import BINARY, REPOSITORY, WORK, Process, expect_mention, overlay_system_directories, run, sh, spawn, stop
 from reader import PROGRAMS
 
 ROOTS = WORK / "roots"
 OWN = "/etc/millrace /etc/systemd/system /var/lib/millrace /mnt"
 STAND_INS = {
     "ssh": f"""cd "{ROOTS}/${{1#root@}}/home"; shift
+export HOME=$PWD; unset MILLRACE_PROFILE
 exec ip netns exec "$(cat ../namespace)" sh -ec 'for dir in {OWN}; do mount --rbind ..$dir $dir; done; eval "$0"' "$*"
 """,
     "scp": f'host=${{3#root@}}; cp "$1" "$2" "{ROOTS}/${{host%:}}/home"',
@@ -60,11 +62,14 @@ class RemoteHost:
             run(*add, f"{address}/24")
         else:
             network.publish_name(address, own)
+        self.install_package()
+        self.node: Process
+
+    def install_package(self) -> None:
         for directory in ["/home", *OWN.split(), "/mnt/a", "/mnt/b"]:
             (self.root / directory[1:]).mkdir(parents=True)
         (self.root / "namespace").write_text(self.namespace)
         shutil.copy(REPOSITORY / "deploy/server.properties", self.root / "etc/millrace")
-        self.node: Process
 
     def type(self, command: str) -> str:
         return type_command(f"ssh root@{self.name} {shlex.quote(command)}")
@@ -75,6 +80,25 @@ class RemoteHost:
         unit = dict(line.split("=", 1) for line in UNIT.read_text().splitlines() if "=" in line)
         command = f"exec setpriv --reuid {unit['User']} --regid {unit['Group']} --clear-groups {unit['ExecStart']}"
         self.node = spawn(self.name, [PROGRAMS / "ssh", self.name, command], ENVIRONMENT)
+
+    def stop(self) -> None:
+        stop(self.node)
+
+    def log(self) -> str:
+        return (WORK / f"{self.name}.log").read_text()
+
+    def set_link(self, state: str) -> None:
+        run("ip", "link", "set", self.namespace, state)
+
+    def boot(self) -> None:
+        self.set_link("up")
+        self.start()
+
+    def wipe(self) -> None:
+        """Replaces a host that is switched off with an empty one at the same address."""
+        shutil.rmtree(self.root)
+        self.install_package()
+        self.set_link("up")
 
     def discard(self) -> None:
         self.node.kill()
