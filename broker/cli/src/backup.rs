@@ -44,16 +44,16 @@ pub enum Command {
         #[command(flatten)]
         connect: Connect,
     },
-    /// List the restore points, and the deleted topics that can still be restored
+    /// List the restore points with what they lack, and the deleted topics that can still be restored
     #[command(after_help = examples!("millrace backup list", "millrace backup list -o json"))]
     List {
         #[command(flatten)]
         connect: Connect,
     },
-    /// Delete the uploads of a deleted topic now, so that it can no longer be restored
+    /// Erase a deleted topic, or a topic's deleted records, from the store now
     #[command(after_help = examples!("millrace backup purge orders"))]
     Purge {
-        /// The deleted topic; a topic that exists under this name is not affected
+        /// The topic; if it exists, the backup of its present records stays
         topic: String,
         /// If several deleted topics had this name, purge them all
         #[arg(long)]
@@ -196,7 +196,7 @@ fn now(connect: &Connect, selected: &[String], timeout: Duration) -> Result<()> 
     until(deadline, INCOMPLETE, || {
         on_steward(&mut client, |store, node| {
             store.make_restore_point(node, selected.is_empty())?;
-            point = store.restore_points(node)?.points.into_iter().rfind(|it| it.is_requested);
+            point = store.unchecked_points(node)?.points.into_iter().rfind(|it| it.is_requested);
             Ok(())
         })
     })?;
@@ -218,20 +218,61 @@ fn now(connect: &Connect, selected: &[String], timeout: Duration) -> Result<()> 
 
 fn purge(connect: &Connect, topic: &str, all: bool) -> Result<()> {
     let mut client = connect.client()?;
-    match backup_points::fetch(&mut client)?.deleted.iter().filter(|it| it.topic == topic).count() {
-        0 => bail!("the store has no deleted topic {topic}; see `millrace backup list`"),
-        count @ 2.. if !all => bail!(
-            "nothing was purged: {count} deleted topics had the name {topic}; see `millrace backup \
-             list`, and repeat with --all if you need none of them"
+    let deleted = backup_points::count_deleted(&mut client, topic)?;
+    let exists = BackupSurvey::new(&mut client)?.topics.contains_key(topic);
+    let subject = match (deleted, exists) {
+        (0, false) => bail!(
+            "the store has no deleted topic {topic}, and no topic has that name; see `millrace \
+             backup list`"
         ),
-        _ => {}
+        (2.., _) if !all => bail!(
+            "nothing was purged: {deleted} deleted topics had the name {topic}; see `millrace \
+             backup list`, and repeat with --all if you need none of them"
+        ),
+        (0, true) => format!("the deleted records of topic {topic}"),
+        (_, false) => format!("the deleted topic {topic}"),
+        (_, true) => {
+            format!("the deleted topic {topic} and the deleted records of the present one")
+        }
+    };
+    connect.confirm(&format!("purge the backup of {subject}"))?;
+    let (since, failure) = (Instant::now(), "the purge is not complete");
+    if deleted > 0 {
+        until(since + PURGE_TIMEOUT, failure, || {
+            on_steward(&mut client, |store, node| store.purge(node, topic))
+        })?;
     }
-    connect.confirm(&format!("purge the backup of the deleted topic {topic}"))?;
-    until(Instant::now() + PURGE_TIMEOUT, "the purge is not complete", || {
-        on_steward(&mut client, |store, node| store.purge(node, topic))
-    })?;
-    let sentence = format!("purged the backup of the deleted topic {topic}");
-    output::done(connect.output, &sentence, &json!({"action": "purged", "topic": topic}))
+    if exists {
+        until(Instant::now() + PURGE_TIMEOUT, failure, || purge_live(&mut client, topic, since))?;
+    }
+    let report =
+        json!({"action": "purged", "topic": topic, "deleted_topics": deleted, "exists": exists});
+    output::done(connect.output, &format!("purged the backup of {subject}"), &report)
+}
+
+/// Has each leader of a topic purge its partitions. Returns what is pending.
+fn purge_live(
+    client: &mut Client,
+    topic: &str,
+    since: Instant,
+) -> Result<Option<String>, ClientError> {
+    let (survey, mut pending) = (survey_nodes(client, None)?, None);
+    let mut requests = BTreeMap::<i32, Vec<i32>>::new();
+    for (index, report) in (0..).zip(survey.topics.get(topic).into_iter().flatten()) {
+        match report {
+            Some((node, _)) => requests.entry(*node).or_default().push(index),
+            None => pending = Some(format!("{topic}-{index} has no leader")),
+        }
+    }
+    for (node, indexes) in requests {
+        match RemoteStore::of(client).purge_live(node, topic, &indexes, since.elapsed()) {
+            Err(error) if error.is_transient() => pending = Some(error.to_string()),
+            // A leader of release 0.4 does not know the request, and keeps no deleted records.
+            Err(error) if error.code() == Some(ErrorCode::InvalidRequest) => {}
+            done => done?,
+        }
+    }
+    Ok(pending)
 }
 
 /// Repeats a step until nothing is pending. The step returns what is.

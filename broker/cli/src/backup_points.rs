@@ -1,18 +1,35 @@
 //! Reads and prints the restore points and the deleted topics in the store.
 
 use anyhow::Result;
-use client::{Client, ClientError, RemoteStore, RestorePoints};
+use client::{Client, ClientError, RemoteStore, RestorePoint, RestorePoints};
 use serde_json::json;
 
 use crate::backup_secrets::ASKED_MAX;
 use crate::output;
 use crate::position::show;
 
-/// The response of the first node that can read the store.
+/// The topics that a row of the table names for each reason.
+const SHOWN_MAX: usize = 5;
+
+/// The restore points, each checked against the uploads.
 pub(crate) fn fetch(client: &mut Client) -> Result<RestorePoints, ClientError> {
+    ask(client, |store, node| store.restore_points(node))
+}
+
+/// The number of deleted topics of this name that the store still has.
+pub(crate) fn count_deleted(client: &mut Client, topic: &str) -> Result<usize, ClientError> {
+    let found = ask(client, |store, node| store.unchecked_points(node))?;
+    Ok(found.deleted.iter().filter(|it| it.topic == topic).count())
+}
+
+/// The response of the first node that can read the store.
+fn ask(
+    client: &mut Client,
+    request: fn(&mut RemoteStore<'_>, i32) -> Result<RestorePoints, ClientError>,
+) -> Result<RestorePoints, ClientError> {
     let mut outcome = Ok(RestorePoints::default());
     for node in client.live_nodes()?.into_iter().take(ASKED_MAX) {
-        outcome = RemoteStore::of(client).restore_points(node.id);
+        outcome = request(&mut RemoteStore::of(client), node.id);
         if outcome.is_ok() {
             break;
         }
@@ -32,14 +49,31 @@ pub(crate) fn describe(client: &mut Client) -> (Option<String>, String) {
     }
 }
 
+/// The topics that keep a point from being complete.
+fn lacks(point: &RestorePoint) -> String {
+    let (mut parts, mut more) = (Vec::new(), point.unnamed_topics);
+    for (reason, topics) in
+        [("lost", &point.lost_topics), ("not uploaded yet", &point.pending_topics)]
+    {
+        let (shown, hidden) = topics.split_at(topics.len().min(SHOWN_MAX));
+        parts.extend((!shown.is_empty()).then(|| format!("{reason}: {}", shown.join(", "))));
+        more += hidden.len();
+    }
+    parts.extend((more > 0).then(|| format!("{more} more topic(s)")));
+    parts.join("; ")
+}
+
 /// Prints the report of `millrace backup list`.
 pub fn print(mut found: RestorePoints, as_json: bool) -> Result<()> {
     found.deleted.sort_by_key(|it| it.deleted_ms);
     let (points, deleted) = (found.points.iter(), found.deleted.iter());
     if as_json {
         let points = points.map(|it| {
-            let time = show(it.time_ms);
-            json!({"time": time, "requested": it.is_requested, "complete": it.is_complete})
+            json!({
+                "time": show(it.time_ms), "requested": it.is_requested, "complete": it.is_complete,
+                "pending_topics": it.pending_topics, "lost_topics": it.lost_topics,
+                "unnamed_topics": it.unnamed_topics,
+            })
         });
         let deleted = deleted.map(|it| {
             let kept_until = it.expiry_ms.map(show);
@@ -56,9 +90,9 @@ pub fn print(mut found: RestorePoints, as_json: bool) -> Result<()> {
         let rows = points.map(|it| {
             let origin = if it.is_requested { "backup now" } else { "cluster" };
             let records = if it.is_complete { "complete" } else { "incomplete" };
-            vec![show(it.time_ms), origin.to_owned(), records.to_owned()]
+            vec![show(it.time_ms), origin.to_owned(), records.to_owned(), lacks(it)]
         });
-        output::table(&["restore point", "made by", "records"], rows)?;
+        output::table(&["restore point", "made by", "records", "lacks"], rows)?;
     }
     if found.deleted.is_empty() {
         return Ok(());

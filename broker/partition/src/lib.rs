@@ -25,7 +25,7 @@ pub use partition_state::{AppendOutcome, PartitionState, ReadStart};
 pub use producer::{ActiveProducer, BatchSequence, SequenceError};
 pub use producer_budget::ProducerBudget;
 pub use producer_state::{Eviction, MissingBatch, ProducerCounts, ProducerStates};
-pub use purge::{PeerCompaction, Preceding, Purge, SourceOffsets, StoredPurge};
+pub use purge::{Hold, PeerCompaction, Preceding, Purge, SourceOffsets, StoredPurge};
 pub use stored_log::StoredLog;
 pub use tail_cache::{TailBatch, TailCache, cached_bytes};
 pub use transactions::Transactions;

@@ -76,6 +76,18 @@ pub enum Preceding {
     Unknown(i64),
 }
 
+/// What compaction must leave alone while the leader uploads the whole log to a backup.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Hold {
+    /// No such upload runs.
+    #[default]
+    Nothing,
+    /// Tombstones and markers.
+    Tombstones,
+    /// All records, so that the upload can overtake compaction.
+    Records,
+}
+
 /// The purge state of one replica.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Purge {
@@ -84,13 +96,19 @@ pub struct Purge {
     is_stored: bool,
     /// The purge offset in the last checkpoint that is known to be durable.
     checkpointed_offset: i64,
+    hold: Hold,
 }
 
 impl Purge {
     /// The state after a start. Without a stored one, anything that is compacted may be purged.
     pub fn restore(stored: Option<StoredPurge>, compacted: i64) -> Purge {
         let state = stored.unwrap_or(StoredPurge { offset: compacted, ..StoredPurge::default() });
-        Purge { state, is_stored: stored.is_some(), checkpointed_offset: state.offset }
+        Purge {
+            state,
+            is_stored: stored.is_some(),
+            checkpointed_offset: state.offset,
+            hold: Hold::Nothing,
+        }
     }
 
     /// What the next checkpoint records.
@@ -106,6 +124,16 @@ impl Purge {
     /// Tombstones and markers below this offset may be missing from the log.
     pub fn offset(&self) -> i64 {
         self.state.offset
+    }
+
+    /// Restricts the passes that begin from now on.
+    pub fn set_hold(&mut self, hold: Hold) {
+        self.hold = hold;
+    }
+
+    /// See [`Hold`].
+    pub fn hold(&self) -> Hold {
+        self.hold
     }
 
     /// Raises the purge offset ahead of a pass over a log that is compacted up to `compacted`, and
@@ -127,7 +155,11 @@ impl Purge {
             }
             None => peers.has_absent || peers.has_unregistered,
         };
-        let allowed = if waits { 0 } else { compacted.min(peers.cleaned_offset) };
+        let allowed = if waits || self.hold != Hold::Nothing {
+            0
+        } else {
+            compacted.min(peers.cleaned_offset)
+        };
         self.state.offset = self.state.offset.max(allowed);
         allowed
     }
@@ -225,6 +257,15 @@ mod tests {
         assert_eq!(purge.raise(100, ABSENT, 8_000, WEEK), 80);
         purge.raise(100, PRESENT, 8_001, WEEK);
         assert_eq!(purge.raise(100, ABSENT, 20_000, WEEK), 0);
+    }
+
+    #[test]
+    fn nothing_is_purged_while_a_backup_reads_the_log() {
+        let mut purge = Purge::default();
+        purge.set_hold(Hold::Tombstones);
+        assert_eq!((purge.raise(100, PRESENT, 0, WEEK), purge.offset()), (0, 0));
+        purge.set_hold(Hold::Nothing);
+        assert_eq!(purge.raise(100, PRESENT, 0, WEEK), 80);
     }
 
     #[test]

@@ -4,7 +4,8 @@
 //! An unlisted segment may come from a history that this cluster has forgotten, after a restore from
 //! a backup or a recovery without a majority, and its offsets may have been used again for other
 //! records. It is deleted only if this history has begun uploads up to its end, and
-//! - the log start offset has passed it, or tiering was turned off with its remote records;
+//! - the log start offset passed it a grace period ago, or tiering was turned off with its remote
+//!   records;
 //! - or the partition has the same batches (`duplicate.rs`).
 //!
 //! Every other one is reported, and gets a marker. A leader begins no upload before it has written
@@ -32,6 +33,7 @@ use crate::bucket::Bucket;
 use crate::changes::Changes;
 use crate::duplicate::OwnRecords;
 use crate::findings::{Finding, Findings};
+use crate::grace::Horizon;
 use crate::reindex::Reindexer;
 use crate::release::Releaser;
 use crate::schedule::Schedule;
@@ -46,6 +48,8 @@ enum Kind {
     Later,
     /// It ends after every upload that this history has begun.
     Foreign,
+    /// The log start offset has passed it, and a restore point may need it.
+    Retained,
     Obsolete,
     /// Its objects decide.
     Unlisted,
@@ -58,7 +62,12 @@ fn own_end(state: &PartitionState, format: FormatVersion) -> i64 {
     state.begun_end().unwrap_or(if is_unrecorded { i64::MAX } else { 0 })
 }
 
-fn kind_of(name: SegmentName, state: &PartitionState, format: FormatVersion) -> Kind {
+fn kind_of(
+    name: SegmentName,
+    state: &PartitionState,
+    format: FormatVersion,
+    horizon: Horizon,
+) -> Kind {
     let tiering = state.config().tiering;
     let is_given_up = !tiering.is_enabled && tiering.deletes_on_disable;
     let obsolete_end = if is_given_up { state.high_watermark() } else { state.earliest_offset() };
@@ -70,10 +79,12 @@ fn kind_of(name: SegmentName, state: &PartitionState, format: FormatVersion) -> 
         Kind::Obsolete
     } else if name.end_offset > own_end(state, format).min(state.high_watermark()) {
         Kind::Foreign
-    } else if name.end_offset <= obsolete_end {
+    } else if name.end_offset > obsolete_end {
+        Kind::Unlisted
+    } else if is_given_up || name.end_offset <= horizon.start_offset {
         Kind::Obsolete
     } else {
-        Kind::Unlisted
+        Kind::Retained
     }
 }
 
@@ -116,13 +127,15 @@ impl Collector {
         let (mut is_sole_leader, mut are_others_marked) = (None, true);
         let format = self.images.current().format_version();
         let rewound = self.schedule.rewound(partition);
+        let horizon = self.schedule.backup(partition.id, leader_epoch, |it| it.grace.effective());
+        let mut retained_ends = Vec::new();
         let is_taken_over = names.iter().any(|it| Layout::keeps_unlisted(it));
         for &name in present.iter().filter(|_| !Mutant::RemoteOrphansStay.is_on()) {
             task::yield_if_needed().await;
             if !partition.leads_in(leader_epoch) {
                 return Ok(false);
             }
-            let kind = kind_of(name, &partition.state(), format);
+            let kind = kind_of(name, &partition.state(), format, horizon.unwrap_or_default());
             if kind == Kind::Later && is_sole_leader.is_none() {
                 is_sole_leader = Some(self.is_sole_leader(partition, leader_epoch).await);
             }
@@ -139,6 +152,10 @@ impl Collector {
                 }
                 Kind::Later => Ok(false),
                 Kind::Foreign => bucket.list(&name.dir(dir)).await.map(|it| it.is_empty()),
+                Kind::Retained => {
+                    retained_ends.push(name.end_offset);
+                    continue;
+                }
                 Kind::Obsolete => Ok(true),
                 Kind::Unlisted if rewound.contains(&name) => continue,
                 Kind::Unlisted => self.is_redundant(partition, bucket, dir, name).await,
@@ -171,6 +188,7 @@ impl Collector {
             return Ok(false);
         }
         self.schedule.backup(partition.id, leader_epoch, |backup| {
+            backup.grace.first_retained_end = retained_ends.into_iter().min();
             backup.number_max = backup.number_max.max(number_max.unwrap_or(0));
             // Until the takeover's marker is gone, a new generation would be marked too.
             backup.listed = (!is_taken_over).then_some(own_backups);
@@ -190,7 +208,9 @@ impl Collector {
         };
         let finding = Finding { name: partition.name(), unknown, unknown_backups, missing };
         self.findings.set(partition.id, finding, &self.shard.node.problems);
-        let is_deferred = !garbage.is_empty() && bucket.defers_deletions();
+        let is_deferred = !garbage.is_empty()
+            && bucket.defers_deletions()
+            && !self.schedule.is_purging(partition.id, leader_epoch);
         if is_deferred {
             garbage.clear();
         }

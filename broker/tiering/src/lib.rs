@@ -12,6 +12,7 @@
 //! - Only the history that owns the cluster's directory writes or deletes there.
 //! - A leader marks the segments of other histories, and commits `RemoteChange::Begin`, before it
 //!   uploads. No segment that ends after the begun uploads is deleted unless it is empty.
+//! - An obsolete object stays for the grace period, unless an operator purges it or gives it up.
 //! - A local copy is given up only after its objects were read back.
 //! - Only records below the last stable offset are uploaded.
 //! - No lock that a request or a checkpoint needs is held while the store is awaited.
@@ -28,6 +29,7 @@
 //! | `limits.rs`, `window.rs` | memory and rates; adapts the bytes in flight to the store's speed |
 //! | `reindex.rs` | rebuilds an index whose object is missing or corrupt |
 //! | `collect.rs`, `duplicate.rs` | delete expired segments and orphans from the bucket |
+//! | `grace.rs`, `purge.rs` | keep obsolete objects for the restore points; erase them on request |
 //! | `release.rs` | gives up local copies, and repeats uploads that the store has lost |
 //! | `low_space.rs`, `headroom.rs` | request early releases for a drive that is nearly full |
 //! | `audit.rs` | finds lost parts by their sizes in a listing |
@@ -49,6 +51,7 @@ mod changes;
 mod collect;
 mod duplicate;
 mod findings;
+mod grace;
 mod headroom;
 mod limits;
 mod loader;
@@ -56,6 +59,7 @@ mod lookup;
 mod low_space;
 mod object_writer;
 mod peer_copy;
+mod purge;
 mod read;
 mod reindex;
 mod release;
@@ -76,6 +80,7 @@ pub use catalog::{
     purge_deleted_topic, remove_unknown_objects, restore_points, secrets_key, stored_secrets,
     unknown_objects, write_catalogs,
 };
+pub use purge::purge_partitions;
 pub use shard::TieringShard;
 pub use state::decode_remote_log;
 pub use store::StoreClient;

@@ -49,6 +49,11 @@ impl Schedule {
         })?
     }
 
+    /// Whether an operator waits for this leader to purge the partition.
+    pub fn is_purging(&self, id: PartitionId, leader_epoch: i32) -> bool {
+        self.backup(id, leader_epoch, |it| it.grace.is_purging()) == Some(true)
+    }
+
     /// Has the partition's directory listed in its next job.
     pub fn collect_soon(&self, id: PartitionId) {
         self.update(id, |progress| {
@@ -148,6 +153,7 @@ impl Progress {
     pub fn is_collection_due(&self, partition: &Partition, mark: Mark) -> bool {
         let is_audit_due = self.backup.as_ref().is_some_and(|it| it.audits.is_due);
         match partition.state().is_untouched() {
+            _ if self.backup.as_ref().is_some_and(|it| it.grace.is_purging()) => true,
             true => self.collected != Some(mark) && mark.confirmations > 0,
             false => {
                 is_audit_due || self.collected != Some(mark) || self.collect_at <= Instant::now()

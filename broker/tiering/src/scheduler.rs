@@ -7,6 +7,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use context::{Images, ShardContext};
+use futures_util::future::join;
 use local_store::log::Backlog;
 use metadata::{Extensions, FormatError, PartitionId};
 
@@ -24,6 +25,7 @@ use crate::backup::{BackupWriter, Cleanup, Destination, Job, Policy, Surveyor};
 use crate::changes::Changes;
 use crate::collect::Collector;
 use crate::findings::Findings;
+use crate::grace::GracePeriod;
 use crate::loader::Loader;
 use crate::release::Releaser;
 use crate::retention::{apply_retention, is_roll_due};
@@ -74,20 +76,26 @@ pub(crate) struct Scheduler {
     pub surveyor: Surveyor,
     pub backups: BackupWriter,
     pub cleanup: Cleanup,
+    pub grace: GracePeriod,
 }
 
 impl Scheduler {
     /// Includes a partition in the checks if it uses the store.
     pub fn track(self: &Rc<Self>, state: &PartitionState) {
-        if !Policy::of(state, &self.images.current()).uses_store {
-            return;
+        if Policy::of(state, &self.images.current()).uses_store {
+            self.include(state.id());
         }
-        let schedule = &self.schedule;
-        schedule.partitions.borrow_mut().entry(state.id()).or_insert_with(Progress::new);
-        if !schedule.is_running.replace(true) {
-            let scheduler = self.clone();
-            task::spawn(Class::Background, async move { scheduler.run_check_loop().await })
-                .detach();
+    }
+
+    /// Includes a partition in the checks.
+    pub fn include(self: &Rc<Self>, id: PartitionId) {
+        self.schedule.partitions.borrow_mut().entry(id).or_insert_with(Progress::new);
+        if !self.schedule.is_running.replace(true) {
+            let it = self.clone();
+            let loops = async move {
+                join(it.run_check_loop(), it.grace.run_refresh_loop(it.intervals(1))).await;
+            };
+            task::spawn(Class::Background, loops).detach();
         }
     }
 
@@ -123,6 +131,7 @@ impl Scheduler {
                     }
                     continue;
                 };
+                self.backups.adjust_hold(&partition);
                 if partition.state().leads() && self.checkpointer.is_settled() {
                     let policy = Policy::of(&partition.state(), &self.images.current());
                     let age_ms = self.check_backup(&partition, policy).unwrap_or(0);
@@ -156,21 +165,30 @@ impl Scheduler {
         }
         let (state, mark) = (partition.state(), Mark::of(partition, &self.images.current()));
         let may_delete = self.store.bucket().is_some_and(|bucket| !bucket.defers_deletions());
-        let (age_ms, is_due) = self.schedule.backup(partition.id, mark.leader_epoch, |backup| {
-            let age_ms = backup.observe(&state, policy, mark, wall_clock_ms());
-            backup.apply_interval(&state, policy, mark, age_ms);
-            let delay = self.intervals(INTERVALS_BEFORE_FIRST_AUDIT);
-            backup.audits.repeat(delay, self.intervals(INTERVALS_PER_LISTING), Instant::now());
-            let is_due = backup.is_upload_due(&state, policy, mark)
-                || may_delete && backup.is_cleanup_due(&state, policy, mark);
-            (age_ms, is_due)
-        })?;
+        let (age_ms, is_due, has_expired) =
+            self.schedule.backup(partition.id, mark.leader_epoch, |backup| {
+                let age_ms = backup.observe(&state, policy, mark, wall_clock_ms());
+                backup.apply_interval(&state, policy, mark, age_ms);
+                let delay = self.intervals(INTERVALS_BEFORE_FIRST_AUDIT);
+                backup.audits.repeat(delay, self.intervals(INTERVALS_PER_LISTING), Instant::now());
+                let has_obsolete = backup.has_obsolete(&state, policy);
+                let horizon = self.grace.horizon(partition.id, has_obsolete);
+                backup.grace.horizon = horizon;
+                let expired =
+                    backup.grace.first_retained_end.take_if(|it| *it <= horizon.start_offset);
+                let is_due = backup.is_upload_due(&state, policy, mark)
+                    || may_delete && backup.is_cleanup_due(&state, policy, mark);
+                (age_ms, is_due, expired.is_some())
+            })?;
+        if has_expired {
+            self.schedule.collect_soon(partition.id);
+        }
         self.request_job(partition, is_due);
         (policy.destination != Destination::None).then_some(age_ms)
     }
 
     /// Queues a job if one `is_due` or a collection is, and the partition may have one now.
-    fn request_job(self: &Rc<Self>, partition: &Partition, is_due: bool) {
+    pub fn request_job(self: &Rc<Self>, partition: &Partition, is_due: bool) {
         let mark = Mark::of(partition, &self.images.current());
         let may_run = !self.store.is_on_probation() && partition.is_online();
         let needs_job = self.schedule.update(partition.id, |progress| {
@@ -304,9 +322,8 @@ impl Scheduler {
         }
         let mut outcome = Outcome::Idle;
         let job = Job { partition, leader_epoch: epoch, bucket: &bucket, dir: &dir };
-        if !self.release(job).await {
-            outcome = Outcome::Failed;
-        }
+        let is_released = self.release(job).await;
+        let purge = self.schedule.is_purging(id, epoch).then(Instant::now);
         let mark = Mark::of(partition, &self.images.current());
         if self.schedule.update(id, |progress| progress.is_collection_due(partition, mark))
             == Some(true)
@@ -318,6 +335,13 @@ impl Scheduler {
             }
         }
         if !self.maintain_backup(job, mark).await {
+            outcome = Outcome::Failed;
+        }
+        if let Some(began) = purge.filter(|_| outcome == Outcome::Idle && partition.leads_in(epoch))
+        {
+            self.schedule.backup(id, epoch, |it| it.grace.purged(began));
+        }
+        if !is_released {
             outcome = Outcome::Failed;
         }
         let policy = Policy::of(&partition.state(), &self.images.current());
@@ -374,7 +398,8 @@ impl Scheduler {
             return false;
         }
         let is_due = self.schedule.backup(id, job.leader_epoch, |backup| {
-            !job.bucket.defers_deletions() && backup.is_cleanup_due(&state(), policy, mark)
+            (backup.grace.is_purging() || !job.bucket.defers_deletions())
+                && backup.is_cleanup_due(&state(), policy, mark)
         });
         is_due != Some(true) || self.cleanup.run(job).await.is_ok()
     }

@@ -14,6 +14,7 @@ use crate::catalog::CatalogWriter;
 use crate::changes::Changes;
 use crate::collect::Collector;
 use crate::findings::Findings;
+use crate::grace::GracePeriod;
 use crate::limits::{MemoryPlan, Throttle};
 use crate::loader::{Caches, Loader};
 use crate::lookup::TimestampSearch;
@@ -98,6 +99,7 @@ pub(crate) fn scheduler(replicas: &ReplicaShard, client: Option<StoreClient>) ->
         changes, reindexer, releaser, schedule, findings));
     Rc::new(part!(Scheduler: shard, images, partitions, observers, checkpointer, log_start, store,
         changes, loader, collector, releaser, schedule, findings, uploader;
+        grace: GracePeriod::new(&store),
         flush_backlog: backlog.clone(), surveyor: part!(Surveyor: reader, collector, schedule),
         backups: part!(BackupWriter: images, flusher, uploader, collector, schedule),
         cleanup: part!(Cleanup: shard, images, collector, schedule)))

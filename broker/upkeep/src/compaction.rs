@@ -24,7 +24,7 @@ use config::NodeConfig;
 use context::{Images, ShardContext};
 use local_store::log::{Compacted, LogError};
 use metadata::{FormatVersion, Image, PartitionId};
-use partition::PeerCompaction;
+use partition::{Hold, PeerCompaction};
 use record::BatchHeader;
 use replica::{
     Backlog, CheckpointFailure, Checkpointer, Flusher, Membership, Observers, OnlineLog, Partition,
@@ -288,7 +288,9 @@ impl Compactor {
 /// The log of a partition that the cleaner may work on.
 fn compacted_log(partition: &Rc<Partition>) -> Option<OnlineLog> {
     let state = partition.state();
-    let applies = state.config().cleanup_policy.compact && !state.is_untouched();
+    let applies = state.config().cleanup_policy.compact
+        && !state.is_untouched()
+        && state.purge().hold() != Hold::Records;
     applies.then(|| OnlineLog::of(partition).ok())?
 }
 

@@ -10,8 +10,8 @@ use protocol::messages::incremental_alter_configs_request::{
 use protocol::messages::{DescribeConfigsRequest, IncrementalAlterConfigsRequest};
 use protocol::store::{
     BACKUP, CATALOG, CHECKED_WITHIN, CLEAN, CONFIRM, CREDENTIAL, DELETED, FORCE, KEY_FINGERPRINT,
-    OBJECT, OBJECTS_MAX, OPERATION, PARTITION, POINT, PURGE, RESOURCE_TYPE, SECRETS, STEWARD,
-    TOPIC, USERS, WHOLE,
+    LIVE, OBJECT, OBJECTS_MAX, OPERATION, PARTITION, POINT, PURGE, RESOURCE_TYPE, SECRETS, STEWARD,
+    TOPIC, UNCHECKED, USERS, WHOLE, WITHIN,
 };
 pub use protocol::store::{
     BackupMode, DeletedBackup, PartitionBackup, RestorePoint, StoredSecrets,
@@ -134,10 +134,23 @@ impl<'a> RemoteStore<'a> {
         perform(self.0.node(node)?, CATALOG, arguments.into_iter())
     }
 
-    /// Has a node read the restore points from the store.
+    /// Has a node read the restore points from the store, and compare them with a listing of all uploads.
     pub fn restore_points(&mut self, node: i32) -> Result<RestorePoints, ClientError> {
+        self.describe_points(node, None)
+    }
+
+    /// Like [`RemoteStore::restore_points`] without that listing, so no point need count as complete.
+    pub fn unchecked_points(&mut self, node: i32) -> Result<RestorePoints, ClientError> {
+        self.describe_points(node, Some(vec![StrBytes::from_static_str(UNCHECKED)]))
+    }
+
+    fn describe_points(
+        &mut self,
+        node: i32,
+        keys: Option<Vec<StrBytes>>,
+    ) -> Result<RestorePoints, ClientError> {
         let mut found = RestorePoints::default();
-        for (key, value) in self.describe(node, POINT, None, "restore points")? {
+        for (key, value) in self.describe(node, POINT, keys, "restore points")? {
             match key.as_str() {
                 POINT => found.points.extend(RestorePoint::parse(&value)),
                 DELETED => found.deleted.extend(DeletedBackup::parse(&value)),
@@ -151,6 +164,24 @@ impl<'a> RemoteStore<'a> {
     /// `NotController`.
     pub fn purge(&mut self, node: i32, topic: &str) -> Result<(), ClientError> {
         perform(self.0.node(node)?, PURGE, [(DELETED, topic)].into_iter())
+    }
+
+    /// Has the leader of these partitions delete what only restore points keep, unless it has done so
+    /// `within` this time. Fails with a transient error until it has; poll with the time since the
+    /// first call.
+    pub fn purge_live(
+        &mut self,
+        node: i32,
+        topic: &str,
+        indexes: &[i32],
+        within: Duration,
+    ) -> Result<(), ClientError> {
+        let within = within.as_millis().to_string();
+        indexes.chunks(OBJECTS_MAX - 2).try_for_each(|indexes| {
+            let texts = Vec::from_iter(indexes.iter().map(|index| format!("{topic} {index}")));
+            let arguments = texts.iter().map(|it| (LIVE, &**it)).chain([(WITHIN, &*within)]);
+            perform(self.0.node(node)?, PURGE, arguments)
+        })
     }
 
     /// Creates users from their stored credentials, in the form of `ScramCredential::to_text`. A user
@@ -206,7 +237,7 @@ fn perform<'a>(
     let what = || match operation {
         BACKUP => "request uploads".to_owned(),
         CATALOG => "write the catalogs".to_owned(),
-        PURGE => "purge a deleted topic".to_owned(),
+        PURGE => "purge a topic's backup".to_owned(),
         USERS => "restore users".to_owned(),
         _ => format!("{operation} the object store"),
     };

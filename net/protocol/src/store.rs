@@ -7,6 +7,7 @@
 //! [`TOPIC`]. With the name [`SECRETS`], it describes the store's encrypted secrets, and with [`POINT`]
 //! its restore points and deleted topics.
 
+use std::collections::BTreeSet;
 use std::fmt;
 
 /// The config resource type, far from Kafka's own.
@@ -22,7 +23,8 @@ pub const CLEAN: &str = "clean";
 pub const BACKUP: &str = "backup";
 /// Writes the catalogs that the receiving node is responsible for.
 pub const CATALOG: &str = "catalog";
-/// Deletes the uploads of the deleted topics that [`DELETED`] names. Only one node accepts it.
+/// Deletes the uploads of the deleted topics that [`DELETED`] names; only one node accepts that. With
+/// [`LIVE`], deletes what only restore points keep of partitions that the receiving node leads.
 pub const PURGE: &str = "purge";
 /// Creates the users of the given credentials, except those that exist.
 pub const USERS: &str = "users";
@@ -42,6 +44,13 @@ pub const POINT: &str = "point";
 pub const WHOLE: &str = "whole";
 /// An argument with a topic's name, or a [`DeletedBackup`] in a description, where it may repeat.
 pub const DELETED: &str = "deleted";
+/// An argument `TOPIC INDEX` of a purge; it may repeat. The request fails with a retriable error until
+/// each such partition has finished a purge that began [`WITHIN`] the given time.
+pub const LIVE: &str = "live";
+/// An argument with a number of milliseconds.
+pub const WITHIN: &str = "within.ms";
+/// A key of the resource [`POINT`]: the uploads are not listed, and no point is reported as complete.
+pub const UNCHECKED: &str = "unchecked";
 /// A stored SCRAM credential as in RFC 5803, a blank and the user's name; it may repeat.
 pub const CREDENTIAL: &str = "credential";
 /// In a description: the fingerprint of the key with which the node encrypts secrets, if it has one.
@@ -55,6 +64,8 @@ pub const CHECKED_WITHIN: &str = "checked.within.ms=";
 pub const TOPIC: &str = "topic=";
 /// The most arguments of a request, and the most objects in a response.
 pub const OBJECTS_MAX: usize = 10_000;
+/// The most names in each list of a [`RestorePoint`], so that its text fits a string of any version.
+const NAMES_MAX: usize = 50;
 
 /// How a partition's records reach the object store.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -123,29 +134,70 @@ impl fmt::Display for PartitionBackup {
 }
 
 /// A manifest of the cluster's topics and group offsets in the store.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct RestorePoint {
     /// Its time in milliseconds since the epoch.
     pub time_ms: i64,
     /// `millrace backup now` has made it.
     pub is_requested: bool,
-    /// The records up to it are uploaded.
+    /// A restore of it gives exactly its records.
     pub is_complete: bool,
+    /// The topics whose uploads have yet to reach it.
+    pub pending_topics: Vec<String>,
+    /// The topics that no further upload can complete.
+    pub lost_topics: Vec<String>,
+    /// The number of further such topics, which the lists have no room for.
+    pub unnamed_topics: usize,
 }
 
 impl RestorePoint {
+    /// A point that is complete unless it lacks records of these topics.
+    pub fn lacking(
+        time_ms: i64,
+        is_requested: bool,
+        pending: BTreeSet<String>,
+        lost: BTreeSet<String>,
+    ) -> RestorePoint {
+        RestorePoint {
+            time_ms,
+            is_requested,
+            is_complete: pending.is_empty() && lost.is_empty(),
+            unnamed_topics: pending.len().saturating_sub(NAMES_MAX)
+                + lost.len().saturating_sub(NAMES_MAX),
+            pending_topics: pending.into_iter().take(NAMES_MAX).collect(),
+            lost_topics: lost.into_iter().take(NAMES_MAX).collect(),
+        }
+    }
+
     /// The inverse of `to_string`. Further fields are ignored.
     pub fn parse(text: &str) -> Option<RestorePoint> {
         let mut fields = text.split(' ');
         let time_ms = fields.next()?.parse().ok()?;
         let mut flag = || fields.next()?.parse::<bool>().ok();
-        Some(RestorePoint { time_ms, is_requested: flag()?, is_complete: flag()? })
+        let (is_requested, is_complete) = (flag()?, flag()?);
+        let value = |key: &str| fields.clone().find_map(|it| it.strip_prefix(key));
+        let names = |key: &str| -> Vec<String> {
+            value(key).unwrap_or_default().split_terminator(',').map(str::to_owned).collect()
+        };
+        Some(RestorePoint {
+            time_ms,
+            is_requested,
+            is_complete,
+            pending_topics: names("pending="),
+            lost_topics: names("lost="),
+            unnamed_topics: value("unnamed=").and_then(|it| it.parse().ok()).unwrap_or(0),
+        })
     }
 }
 
 impl fmt::Display for RestorePoint {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{} {} {}", self.time_ms, self.is_requested, self.is_complete)
+        write!(f, "{} {} {}", self.time_ms, self.is_requested, self.is_complete)?;
+        if self.pending_topics.is_empty() && self.lost_topics.is_empty() {
+            return Ok(());
+        }
+        let (pending, lost) = (self.pending_topics.join(","), self.lost_topics.join(","));
+        write!(f, " pending={pending} lost={lost} unnamed={}", self.unnamed_topics)
     }
 }
 
@@ -221,12 +273,25 @@ mod tests {
 
     #[test]
     fn restore_points_and_deleted_topics_keep_their_text() {
-        let point = RestorePoint { time_ms: 5, is_requested: true, is_complete: false };
+        let point = RestorePoint { time_ms: 5, is_requested: true, ..RestorePoint::default() };
         assert_eq!(point.to_string(), "5 true false");
         assert_eq!(RestorePoint::parse("5 true false later"), Some(point));
         let deleted = DeletedBackup { topic: "t".to_owned(), deleted_ms: 1, expiry_ms: Some(2) };
         assert_eq!(deleted.to_string(), "t 1 2");
         assert_eq!(DeletedBackup::parse("t 1 2 later"), Some(deleted));
+    }
+
+    #[test]
+    fn an_incomplete_point_names_a_bounded_number_of_topics() {
+        let point =
+            RestorePoint::lacking(5, false, BTreeSet::new(), ["a", "b"].map(String::from).into());
+        assert_eq!(point.to_string(), "5 false false pending= lost=a,b unnamed=0");
+        let longest = || (0..60).map(|it| format!("{it:0249}")).collect();
+        let long = RestorePoint::lacking(5, false, longest(), longest());
+        assert!(long.unnamed_topics == 20 && long.to_string().len() < i16::MAX as usize);
+        for point in [point, long] {
+            assert_eq!(RestorePoint::parse(&point.to_string()), Some(point));
+        }
     }
 
     #[test]

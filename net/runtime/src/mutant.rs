@@ -99,6 +99,7 @@ mutants! {
     FullDiskDropsCommits = "full-disk-drops-commits",
     FutureTimestampPinsDisk = "future-timestamp-pins-disk",
     GapBehindARefusal = "gap-behind-a-refusal",
+    GracePeriodIgnored = "grace-period-ignored",
     HandOverNotCheckpointed = "hand-over-not-checkpointed",
     HighWatermarkTooHigh = "high-watermark-too-high",
     HighWatermarkTooLow = "high-watermark-too-low",

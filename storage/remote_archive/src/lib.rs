@@ -6,6 +6,7 @@
 //! |---|---|
 //! | `archive.rs` | the catalogs, and the permission to skip what is lost |
 //! | `manifests.rs` | finds the newest manifest, and reads earlier ones |
+//! | `points.rs` | checks which restore points are complete |
 //! | `groups.rs` | chooses group offsets that are no newer than the restored records |
 //! | `backup.rs` | chooses the generation of a backup |
 //! | `uploads.rs` | examines a partition's uploads, and rebuilds indexes |
@@ -24,6 +25,7 @@ mod objects;
 mod partition_reader;
 mod pieces;
 mod point_in_time;
+mod points;
 #[cfg(test)]
 mod tests;
 mod transactions;

@@ -11,8 +11,8 @@ use crate::objects::{ArchiveError, decode, wait};
 
 /// The manifests up to the newest readable one. A cluster before format version 12 has none.
 pub struct Manifests {
-    store: Arc<dyn ObjectStore>,
-    directory: String,
+    pub(crate) store: Arc<dyn ObjectStore>,
+    pub(crate) directory: String,
     /// Oldest first.
     pub names: Vec<ManifestName>,
     /// That of the last name.
@@ -66,18 +66,5 @@ impl Manifests {
             Err(ArchiveError::Store { source: StoreError::NotFound, .. }) => Ok(None),
             read => Ok(Some(Cow::Owned(read?))),
         }
-    }
-
-    /// The newest manifest for which [`Manifest::is_complete`] holds.
-    pub fn newest_complete(&self) -> Result<Option<ManifestName>, ArchiveError> {
-        let Some(newest) = &self.newest else { return Ok(None) };
-        for &name in self.names.iter().rev() {
-            match self.read(name) {
-                Ok(Some(manifest)) if manifest.is_complete(newest) => return Ok(Some(name)),
-                Err(error) if !error.is_data_loss() => return Err(error),
-                Ok(_) | Err(_) => {}
-            }
-        }
-        Ok(None)
     }
 }

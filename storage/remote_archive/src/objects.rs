@@ -73,13 +73,17 @@ impl Wake for Unpark {
 }
 
 /// Blocks until the request for `key` has ended.
-pub(crate) fn wait<T>(key: &str, mut response: Response<T>) -> Result<T, ArchiveError> {
+pub(crate) fn wait<T>(key: &str, response: Response<T>) -> Result<T, ArchiveError> {
+    block_on(response).map_err(|source| ArchiveError::Store { key: key.into(), source })
+}
+
+/// Blocks until a future that awaits only the store has ended.
+pub(crate) fn block_on<T>(future: impl Future<Output = T>) -> T {
     let waker = Waker::from(Arc::new(Unpark(std::thread::current())));
+    let mut future = std::pin::pin!(future);
     loop {
-        match response.as_mut().poll(&mut Context::from_waker(&waker)) {
-            Poll::Ready(outcome) => {
-                return outcome.map_err(|source| ArchiveError::Store { key: key.into(), source });
-            }
+        match future.as_mut().poll(&mut Context::from_waker(&waker)) {
+            Poll::Ready(outcome) => return outcome,
             Poll::Pending => std::thread::park(),
         }
     }

@@ -4,6 +4,7 @@
 //! at the log start offset and grows at its end. No replicated state refers to it: its last index
 //! has all that a leader or a restore needs to know.
 
+use std::collections::BTreeSet;
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
@@ -42,7 +43,10 @@ impl GenerationName {
     pub fn split_by_marker(names: &[String]) -> (Vec<GenerationName>, Vec<GenerationName>) {
         let mut all = Vec::from_iter(names.iter().filter_map(|it| GenerationName::parse(it)));
         all.sort_unstable();
-        all.into_iter().partition(|it| !names.contains(&crate::Layout::marker(&it.to_string())))
+        let marked =
+            names.iter().filter_map(|it| GenerationName::parse(crate::Layout::kept_by(it)?));
+        let marked = BTreeSet::from_iter(marked);
+        all.into_iter().partition(|it| !marked.contains(it))
     }
 
     /// Its directory, given that of its partition.

@@ -4,6 +4,7 @@
 //! a client chose.
 
 use std::fmt::Write;
+use std::ops::Range;
 
 use crate::segment::SegmentName;
 
@@ -138,6 +139,17 @@ impl SegmentName {
     /// The key of its index.
     pub fn index_key(&self, partition: &str) -> String {
         format!("{partition}/{self}/index")
+    }
+
+    /// The key of an empty object that shows in a listing that its index has these offsets as lost.
+    pub fn loss_key(&self, partition: &str, offsets: &Range<i64>) -> String {
+        format!("{partition}/{self}/lost-{}-{}", offsets.start, offsets.end)
+    }
+
+    /// The offsets in the last component of a [`SegmentName::loss_key`].
+    pub fn parse_loss(object: &str) -> Option<Range<i64>> {
+        let (start, end) = object.strip_prefix("lost-")?.split_once('-')?;
+        Some(start.parse().ok()?..end.parse().ok()?)
     }
 
     /// The key of one of its parts.

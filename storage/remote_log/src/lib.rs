@@ -9,11 +9,13 @@ mod catalog;
 mod envelope;
 #[cfg(test)]
 mod golden_tests;
+mod holdings;
 mod index;
 mod layout;
 mod manifest;
 mod manifest_name;
 mod outcomes;
+mod points;
 mod rebuild;
 mod segment;
 mod state;
@@ -25,11 +27,13 @@ pub use catalog::{
     PartitionOffsets, Settings, TopicCatalog,
 };
 pub use envelope::{CorruptObject, decode_object, encode_object};
+pub use holdings::{Holdings, Source};
 pub use index::{Aborted, Block, SegmentIndex};
 pub use layout::{Layout, TopicId};
 pub use manifest::{DeletedTopic, Manifest, ManifestPartition};
 pub use manifest_name::{ManifestListing, ManifestName};
 pub use outcomes::Outcomes;
+pub use points::{CheckedPoint, PointStore, check_points};
 pub use rebuild::{IndexRebuild, Part, part_numbers};
 pub use segment::{RemoteSegment, SegmentName};
 pub use state::{RemoteChange, RemoteLog, RemoteUpdate};

@@ -115,17 +115,6 @@ impl Manifest {
             self.groups.entry(*coordinator).or_default().extend(inherited);
         }
     }
-
-    /// Whether the uploads that `newest` reports reach the ends of this manifest, in every topic that
-    /// still exists.
-    pub fn is_complete(&self, newest: &Manifest) -> bool {
-        let mut live =
-            self.all_partitions().filter(|(topic, ..)| !newest.deleted.contains_key(topic));
-        live.all(|(topic, index, then)| {
-            let now = newest.partition(topic, index).filter(|now| now.is_uploaded);
-            now.is_none_or(|now| then.is_reached_by(now.uploaded_end.max(now.start_offset)))
-        })
-    }
 }
 
 impl ManifestPartition {
@@ -193,7 +182,6 @@ mod tests {
     #[test]
     fn silent_leaders_and_deleted_topics_keep_their_last_entries() {
         let (previous, mut next) = (manifest(&[1, 2, 3], &[0, 1], 5), manifest(&[1], &[0], 9));
-        assert!(previous.is_complete(&next) && !next.is_complete(&previous));
         next.partitions.insert([1; 16], [(0, ManifestPartition::default())].into());
         let topic = previous.catalog.topics[1].clone();
         next.deleted.insert(topic.id, DeletedTopic { topic, deleted_ms: 1 });
@@ -202,7 +190,7 @@ mod tests {
         assert_eq!(Vec::from_iter(ends), [(1, 5), (2, 5)]);
         let offsets = next.all_offsets().map(|(group, it)| (group, it.topic[0], it.offset));
         assert_eq!(Vec::from_iter(offsets), [("0", 1, 9), ("0", 2, 5), ("1", 1, 5), ("1", 2, 5)]);
-        assert!(!next.is_complete(&next), "the silent partition may have more records");
+        assert!(!next.partition([1; 16], 0).unwrap().is_confirmed, "it may have more records");
     }
 
     #[test]

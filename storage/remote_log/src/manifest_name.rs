@@ -92,17 +92,29 @@ impl ManifestListing {
         greatest.map_or(1, |it| it.sequence.saturating_add(1))
     }
 
+    /// The manifests that are at least `age_ms` old, newest first. A wrong clock cannot make a manifest
+    /// older than one before it, and a time in the future holds none back.
+    pub fn older_than(&self, age_ms: i64, now_ms: i64) -> Vec<ManifestName> {
+        let past = self.names().iter().copied().filter(|it| it.time_ms <= now_ms);
+        let mut old =
+            Vec::from_iter(past.take_while(|it| now_ms.saturating_sub(it.time_ms) >= age_ms));
+        old.reverse();
+        old
+    }
+
     /// The manifests to delete. One stays if it was the newest at a round time, and the older it is,
     /// the rounder that time must be. So their number grows with the logarithm of their age, and
-    /// however far the uploads lag, one of them is not much older.
-    pub fn obsolete(&self, now_ms: i64) -> Vec<ManifestName> {
+    /// however far the uploads lag, one of them is not much older. They reach back at least `grace_ms`,
+    /// because they show how long an object has been obsolete.
+    pub fn obsolete(&self, now_ms: i64, grace_ms: i64) -> Vec<ManifestName> {
         let expired_request =
             self.names.iter().rev().filter(|it| it.is_requested).nth(REQUESTED_MAX);
         let stays = |name: &ManifestName, next: &ManifestName| {
             let age_ms = now_ms.saturating_sub(next.time_ms);
             let shift = (age_ms / DENSITY).max(1).ilog2();
             age_ms < AGE_MS_MIN
-                || age_ms < AGE_MS_MAX && name.time_ms >> shift != next.time_ms >> shift
+                || age_ms < AGE_MS_MAX.max(grace_ms)
+                    && name.time_ms >> shift != next.time_ms >> shift
                 || name.is_requested && Some(name) > expired_request
         };
         self.names
@@ -129,7 +141,7 @@ mod tests {
             listing
                 .names
                 .push(ManifestName { is_requested, ..name(listing.next_sequence(), now_ms) });
-            let obsolete = listing.obsolete(now_ms);
+            let obsolete = listing.obsolete(now_ms, 0);
             listing.names.retain(|it| !obsolete.contains(it));
         }
         assert!(listing.names.len() < 120, "{}", listing.names.len());
@@ -137,9 +149,32 @@ mod tests {
             let gap_ms = pair[1].time_ms - pair[0].time_ms;
             assert!(gap_ms <= (day_ms - pair[0].time_ms) / DENSITY + 5_000, "{pair:?}");
         }
-        let obsolete = listing.obsolete(day_ms + AGE_MS_MAX);
+        let obsolete = listing.obsolete(day_ms + AGE_MS_MAX, 0);
         let left = listing.names.iter().filter(|it| !obsolete.contains(it)).map(|it| it.time_ms);
         assert_eq!(Vec::from_iter(left), [10_000, day_ms], "the requested and the newest");
+    }
+
+    #[test]
+    fn a_manifest_reaches_the_age_of_any_grace_period_and_is_at_most_an_eighth_older() {
+        let (hour_ms, mut listing) = (3_600_000, ManifestListing::default());
+        let grace_ms = 2 * AGE_MS_MAX;
+        let mut horizon_ms = 0;
+        for now_ms in (0..3 * grace_ms).step_by(hour_ms as usize) {
+            listing.names.push(name(listing.next_sequence(), now_ms));
+            let obsolete = listing.obsolete(now_ms, grace_ms);
+            listing.names.retain(|it| !obsolete.contains(it));
+            let old = listing.older_than(grace_ms, now_ms);
+            horizon_ms = old.first().map_or(horizon_ms, |it| it.time_ms.max(horizon_ms));
+            assert!(old.iter().all(|it| now_ms - it.time_ms >= grace_ms));
+            assert!(now_ms - horizon_ms <= grace_ms + grace_ms / DENSITY + 2 * hour_ms, "{now_ms}");
+        }
+    }
+
+    #[test]
+    fn a_wrong_clock_makes_no_manifest_old_and_holds_none_back() {
+        let names = vec![name(1, 10), name(2, 9_999), name(3, 20), name(4, 90), name(5, 0)];
+        let old = ManifestListing { names, taken_over: None }.older_than(50, 100);
+        assert_eq!(old, [name(3, 20), name(1, 10)]);
     }
 
     #[test]

@@ -314,6 +314,8 @@ pub const ALL: &[MutantSpec] = &[
         .with(&[Feature::Rollback]),
     in_cluster(Mutant::StartNotAnnounced, "a clone of a running node claims the object store")
         .with(&[Feature::Rollback]),
+    in_cluster(Mutant::GracePeriodIgnored, "deleted records leave the object store at once")
+        .with(&[Feature::Rollback]),
     in_cluster(Mutant::UnknownSegmentsDeleted, "every unlisted remote segment is deleted")
         .with(&[Feature::Rollback]),
     in_cluster(

@@ -16,16 +16,16 @@ use protocol::messages::incremental_alter_configs_response::AlterConfigsResource
 use protocol::messages::{DescribeConfigsResponse, IncrementalAlterConfigsResponse};
 use protocol::store::{
     BACKUP, BackupMode, CATALOG, CHECKED_WITHIN, CLEAN, CONFIRM, CREDENTIAL, DELETED,
-    DeletedBackup, FORCE, KEY_FINGERPRINT, OBJECT, OBJECTS_MAX, OPERATION, PARTITION, POINT, PURGE,
-    PartitionBackup, RESOURCE_TYPE, RestorePoint, SECRETS, STEWARD, StoredSecrets, TOPIC, USERS,
-    WHOLE,
+    DeletedBackup, FORCE, KEY_FINGERPRINT, LIVE, OBJECT, OBJECTS_MAX, OPERATION, PARTITION, POINT,
+    PURGE, PartitionBackup, RESOURCE_TYPE, RestorePoint, SECRETS, STEWARD, StoredSecrets, TOPIC,
+    UNCHECKED, USERS, WHOLE, WITHIN,
 };
 use security::Operation;
 use tiering::{
     AuditRequest, BackupStatus, CatalogWriter, CustodyError, Destination, ManifestDemand,
     SecretsState, StoredPoints, backup_statuses, confirm_store, purge_deleted_topic,
-    remove_unknown_objects, request_uploads, restore_points, stored_secrets, unknown_objects,
-    write_catalogs,
+    purge_partitions, remove_unknown_objects, request_uploads, restore_points, stored_secrets,
+    unknown_objects, write_catalogs,
 };
 
 use super::access::outcome::{ApiError, Outcome, fields, invalid, wire};
@@ -38,6 +38,7 @@ impl KafkaCode for CustodyError {
         match self {
             CustodyError::Store(_) | CustodyError::Unwritable(_) => ErrorCode::KafkaStorageError,
             CustodyError::Metadata | CustodyError::NotSteward => ErrorCode::NotController,
+            CustodyError::Purging => ErrorCode::RequestTimedOut,
             CustodyError::Groups => ErrorCode::CoordinatorNotAvailable,
             CustodyError::Superseded(_)
             | CustodyError::StoreIsOlder(_)
@@ -82,7 +83,11 @@ async fn entries(
 ) -> Outcome<Vec<(&'static str, String)>> {
     match requested.resource_name.as_str() {
         BACKUP => Ok(backups(catalog, audit_request(requested)?).await),
-        POINT => Ok(points(restore_points(catalog).await?)),
+        POINT => {
+            let mut keys = requested.configuration_keys.iter().flatten();
+            let is_checked = !keys.any(|key| key.as_str() == UNCHECKED);
+            Ok(points(restore_points(catalog, is_checked).await?))
+        }
         SECRETS => {
             let stored = stored_secrets(catalog).await.map(|state| match state {
                 SecretsState::Absent => StoredSecrets::Absent,
@@ -100,10 +105,16 @@ async fn entries(
 }
 
 fn points(stored: StoredPoints) -> Vec<(&'static str, String)> {
-    let points = stored.names.iter().rev().take(OBJECTS_MAX).rev().map(|name| {
-        let (time_ms, is_complete) = (name.time_ms, Some(*name) <= stored.complete);
-        (POINT, RestorePoint { time_ms, is_requested: name.is_requested, is_complete }.to_string())
+    let unchecked = stored.unchecked.iter().map(|it| RestorePoint {
+        time_ms: it.time_ms,
+        is_requested: it.is_requested,
+        ..RestorePoint::default()
     });
+    let checked = (stored.checked.into_iter()).map(|it| {
+        RestorePoint::lacking(it.name.time_ms, it.name.is_requested, it.pending, it.lost)
+    });
+    let all = Vec::from_iter(unchecked.chain(checked));
+    let points = all.iter().rev().take(OBJECTS_MAX).rev().map(|it| (POINT, it.to_string()));
     let deleted = stored.deleted.into_iter().map(|(topic, deleted_ms)| {
         let expiry_ms = deleted_ms.checked_add(stored.retention_ms);
         (DELETED, DeletedBackup { topic, deleted_ms, expiry_ms }.to_string())
@@ -191,6 +202,14 @@ async fn perform(
             let as_steward = values(STEWARD).any(|it| it == "true");
             Ok(write_catalogs(&catalog, as_steward.then_some(demand)).await?)
         }
+        Some(PURGE) if values(LIVE).next().is_some() => {
+            let partitions: Option<Vec<_>> = values(LIVE).map(parse_partition).collect();
+            let within_ms = values(WITHIN).next().and_then(|it| it.parse().ok());
+            let (partitions, within_ms) = partitions.zip(within_ms).ok_or_else(|| {
+                invalid("A purge of partitions needs TOPIC INDEX and a number of milliseconds.")
+            })?;
+            Ok(purge_partitions(&catalog, partitions, Duration::from_millis(within_ms)).await?)
+        }
         Some(PURGE) => {
             let topic = values(DELETED).next().ok_or_else(|| invalid("A purge needs a topic."))?;
             Ok(purge_deleted_topic(&catalog, topic.to_owned()).await?)
@@ -200,6 +219,11 @@ async fn perform(
             "The operation on the object store is confirm, clean, backup, catalog, purge or users.",
         )),
     }
+}
+
+fn parse_partition(text: &str) -> Option<(String, i32)> {
+    let (topic, index) = text.split_once(' ')?;
+    Some((topic.to_owned(), index.parse().ok()?))
 }
 
 fn parse_end(text: &str) -> Option<(String, i32, i64)> {

@@ -93,7 +93,7 @@ pub(super) const KEYS: &[Key] = &[
     long("millrace.backup.interval.ms", V9).default("-1").valid(AtLeast(-1)).high().dynamic()
         .applied("The millrace.backup.interval.ms of topics that do not set their own."),
     long("millrace.backup.deleted.retention.ms", V12).default("86400000").valid(AtLeast(0)).dynamic()
-        .applied("How long the uploads of a deleted topic, tiered or backed up, stay in the object store for millrace restore."),
+        .applied("How long deleted topics and deleted or compacted records, tiered or backed up, stay in the object store for millrace restore."),
     password("millrace.backup.secrets.key", V1)
         .applied("64 hexadecimal digits, the same on all nodes. If set, SCRAM credentials and secret configs are encrypted with it and written to the object store for millrace restore."),
 ];

@@ -51,7 +51,11 @@ fn groups_go_back_to_the_last_point_whose_output_was_uploaded() {
 
     let list = report(&node, &["backup", "list"]);
     for (time, is_complete) in [(json!(first), true), (last, false)] {
-        let point = json!({"time": time, "requested": true, "complete": is_complete});
+        let pending = if is_complete { json!([]) } else { json!(["out"]) };
+        let point = json!({
+            "time": time, "requested": true, "complete": is_complete,
+            "pending_topics": pending, "lost_topics": [], "unnamed_topics": 0,
+        });
         assert!(list["points"].as_array().unwrap().contains(&point), "{point} in {list}");
     }
     assert_eq!(report(&node, &["restore", &site.url(), "--list"]), list);
@@ -122,10 +126,9 @@ fn a_deleted_topic_is_restored_with_its_groups_until_it_is_purged_or_expires() {
     }
     succeeds(&node, &["backup", "purge", "t"]);
     assert!(!parts.iter().any(|part| part.exists()));
-    for words in [&["backup", "purge", "t"][..], &["restore", &url, "--topic", "t", "--deleted"]] {
-        let (is_ok, output) = millrace(&node, words);
-        assert!(!is_ok && output.contains("no deleted topic t"), "{output}");
-    }
+    assert_eq!(report(&node, &["backup", "purge", "t"])["deleted_topics"], 0);
+    let (is_ok, output) = millrace(&node, &["restore", &url, "--topic", "t", "--deleted"]);
+    assert!(!is_ok && output.contains("no deleted topic t"), "{output}");
     node.client().delete_topic("t").unwrap();
     assert_eq!(read(&restored(&site, "c", &["--topic", "t"]).0.address), Vec::from_iter(0..12));
     succeeds(&node, &["cluster", "config", "set", "millrace.backup.deleted.retention.ms=1"]);

@@ -2,6 +2,7 @@
 
 mod backup;
 mod bad_items;
+mod grace;
 mod lifecycle;
 mod lost_objects;
 mod manifests;

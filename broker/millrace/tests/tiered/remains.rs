@@ -66,6 +66,44 @@ fn uploads_keep_their_outcomes_without_markers_or_coordinator_beside_an_unreadab
 }
 
 #[test]
+fn trimmed_records_that_a_restore_point_keeps_do_not_return() {
+    let site = Site::new();
+    let all = places(site.dir.path(), &[1, 2]);
+    let [survivor, lost] = [0, 1].map(|nth| all[nth].start(&settings(&site, &all)));
+    let cases =
+        [("some", "false", 4), ("all", "false", 8), ("tier", "true", 4), ("none", "true", 8)];
+    for (topic, tiering, _) in cases {
+        let configs =
+            format!("-c millrace.backup.interval.ms=1000 -c remote.storage.enable={tiering}");
+        run(&survivor, &format!("topic create {topic} --partitions 1 --replication 1 {configs}"));
+        run(&survivor, &format!("partition move {topic} 0 --to 2"));
+    }
+    for values in [0..4, 4..8] {
+        cases.iter().for_each(|it| crate::node::place::write(&all[0], it.0, values.clone()));
+        run(&survivor, "backup now");
+    }
+    let parts = logs(&site.path("bucket"));
+    for (topic, _, start) in cases {
+        run(&survivor, &format!("topic trim {topic} --before {start}"));
+    }
+    run(&survivor, "backup now");
+    lost.kill();
+    wait_fenced(&all[0], 2);
+    run(&survivor, "cluster recover --lost-nodes 2 --allow-data-loss --recreate-empty");
+    run(&survivor, "backup now");
+    run(&survivor, &format!("restore {} --suffix .copy", site.url()));
+    for (topic, _, start) in cases {
+        for name in [topic.to_owned(), format!("{topic}.copy")] {
+            assert_eq!(crate::node::place::read(&all[0], &name), (start..8).collect(), "{name}");
+        }
+    }
+    assert!(parts.iter().all(|it| it.exists()));
+    assert!(
+        !millrace(&survivor, &["cluster", "health", "-o", "json"]).1.contains("unknown-objects")
+    );
+}
+
+#[test]
 fn a_replica_continues_without_an_unreadable_store_only_on_request() {
     let site = Site::new();
     let all = places(site.dir.path(), &[1, 2]);

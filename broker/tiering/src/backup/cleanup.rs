@@ -1,4 +1,5 @@
-//! Deletes the expired segments of backups, and the generations that are replaced or given up.
+//! Deletes the expired segments and the replaced generations of backups after their grace period, and
+//! the generations that are given up.
 //!
 //! It sees only generations that match the log (`survey.rs`). One that a newer copy does not fully
 //! replace may have the last readable copy of some records, and gets a marker instead.
@@ -34,13 +35,13 @@ impl Cleanup {
             .backup(id, epoch, |it| (it.obsolete(&state(), policy), it.usable().map(|it| it.name)));
         let (obsolete, usable) = found.unwrap_or_default();
         let newer = usable.filter(|_| policy.destination != Destination::Tier);
+        let copied_end = match obsolete.iter().filter_map(|(_, end)| *end).max() {
+            Some(end) => Some(copied_end(job, newer, end).await?),
+            None => None,
+        };
         for (name, end) in obsolete {
-            let is_replaced = match end {
-                Some(end) => is_copied(job, newer, end).await?,
-                None => true,
-            };
             confirm_leader(&self.collector, job).await?;
-            if is_replaced {
+            if end <= copied_end {
                 job.bucket.delete_dirs(&[name.dir(job.dir)]).await?;
             } else {
                 job.bucket.keep(&name.dir(job.dir)).await?;
@@ -48,9 +49,11 @@ impl Cleanup {
             }
             self.schedule.backup(id, epoch, |it| it.generations.retain(|it| it.name != name));
         }
-        let start = state().earliest_offset();
-        let generations = self.schedule.backup(id, epoch, |it| it.generations.clone());
-        for generation in generations.into_iter().flatten().filter(|it| it.first_end <= start) {
+        let found = self
+            .schedule
+            .backup(id, epoch, |it| (it.generations.clone(), it.expired_end(&state())));
+        let (generations, start) = found.unwrap_or_default();
+        for generation in generations.into_iter().filter(|it| it.first_end <= start) {
             self.expire(job, generation.name, start).await?;
         }
         Ok(())
@@ -77,13 +80,13 @@ impl Cleanup {
     }
 }
 
-/// Whether the generation `newer`, or else the remote segments, can be read back from the log start
-/// offset up to `end`.
-async fn is_copied(
+/// How far towards `end` the generation `newer`, or else the remote segments, can be read back from
+/// the log start offset.
+async fn copied_end(
     job: Job<'_>,
     newer: Option<GenerationName>,
     end: i64,
-) -> Result<bool, StoreError> {
+) -> Result<i64, StoreError> {
     let state = || job.partition.state();
     let (dir, segments): (_, Vec<SegmentName>) = match newer {
         Some(name) => (name.dir(job.dir), segments_of(job, name).await?),
@@ -102,5 +105,5 @@ async fn is_copied(
             intact.push(name);
         }
     }
-    Ok(reach(state().earliest_offset(), intact) >= end)
+    Ok(reach(state().earliest_offset(), intact))
 }

@@ -11,6 +11,7 @@
 //! - Only the leader that began a generation extends it until it is usable.
 //! - The usable generation with the greatest name is the backup. Its segments are deleted only once
 //!   the log start offset has passed them, so an index always has its parts.
+//! - Expired segments and replaced generations stay for the grace period (`grace.rs`).
 //! - A generation that does not match the log is never extended, and only an operator deletes it.
 //!
 //! | file | job |

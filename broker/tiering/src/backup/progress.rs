@@ -3,17 +3,22 @@
 use std::collections::BTreeSet;
 use std::rc::Rc;
 
-use partition::PartitionState;
+use partition::{Hold, PartitionState};
 use remote_log::GenerationName;
 use replica::Partition;
+use runtime::time::Instant;
 
 use super::coverage::Coverage;
 use super::generations::Generation;
 use super::policy::{Destination, Policy};
 use crate::audit::Audits;
 use crate::bucket::Bucket;
+use crate::grace::PartitionGrace;
 use crate::schedule::Mark;
 use crate::state::RemoteState;
+
+/// The longest time for which an upload stops compaction.
+const COMPACTION_PAUSE_SECS: u64 = 60;
 
 /// One job of a partition's leader.
 #[derive(Clone, Copy)]
@@ -25,18 +30,24 @@ pub(crate) struct Job<'a> {
     pub dir: &'a str,
 }
 
-/// When this leader began a generation, and how far its log was compacted then.
+/// When this leader began a generation, and how far its log was compacted and purged then.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Begun {
     pub name: GenerationName,
     pub at_ms: i64,
     pub cleaned_offset: i64,
+    pub purge_offset: i64,
+    /// [`BackupProgress::wanted_end`] at that time.
+    pub wanted_end: i64,
+    /// Since when only later compaction keeps the generation from being up to date.
+    pub chasing_since: Option<Instant>,
 }
 
 pub(crate) struct BackupProgress {
     pub leader_epoch: i32,
     pub coverage: Coverage,
     pub audits: Audits,
+    pub grace: PartitionGrace,
     /// Uploads are due until they reach this offset.
     pub wanted_end: i64,
     /// The generations without a marker in the last listing, until they are surveyed.
@@ -62,6 +73,7 @@ impl BackupProgress {
             leader_epoch,
             coverage: Coverage::new(now_ms),
             audits: Audits::default(),
+            grace: PartitionGrace::default(),
             wanted_end: 0,
             listed: None,
             number_max: 0,
@@ -176,6 +188,60 @@ impl BackupProgress {
         }
     }
 
+    /// What compaction must leave alone until a new generation is usable and up to date.
+    ///
+    /// Each segment with gaps moves the offset that the generation has to reach to the end of the log.
+    /// Once it has passed what was compacted at its beginning, compaction therefore pauses. It runs
+    /// half of the time, because the store may be down.
+    pub fn hold(&mut self, start: i64, now: Instant) -> Hold {
+        let tip = self.current(start).map(|it| it.tip);
+        let (Some(tip), Some(begun)) = (tip, &mut self.begun) else { return Hold::Nothing };
+        if tip
+            .is_some_and(|(end, it)| it.is_usable && end >= it.compacted_end.max(begun.wanted_end))
+        {
+            return Hold::Nothing;
+        }
+        if tip.is_some_and(|(end, note)| (begun.cleaned_offset..note.compacted_end).contains(&end))
+        {
+            begun.chasing_since.get_or_insert(now);
+        }
+        let periods =
+            |since| now.saturating_duration_since(since).as_secs() / COMPACTION_PAUSE_SECS;
+        match begun.chasing_since.is_some_and(|since| periods(since).is_multiple_of(2)) {
+            true => Hold::Records,
+            false => Hold::Tombstones,
+        }
+    }
+
+    /// The generations that a restore of the latest state no longer reads.
+    fn replaced(&self, state: &PartitionState, policy: Policy) -> impl Fn(&Generation) -> bool {
+        let (usable, cold_end) = (self.usable().map(|it| it.name), state.cold_end());
+        move |it: &Generation| match policy.destination {
+            Destination::Tier => cold_end.is_some_and(|end| it.end() <= Some(end)),
+            Destination::Backup | Destination::None => Some(it.name) < usable,
+        }
+    }
+
+    /// Whether any object waits for the end of its grace period, or is past it.
+    pub fn has_obsolete(&self, state: &PartitionState, policy: Policy) -> bool {
+        let (is_replaced, start) = (self.replaced(state, policy), state.earliest_offset());
+        self.grace.first_retained_end.is_some()
+            || self.generations.iter().any(|it| it.first_end <= start || is_replaced(it))
+    }
+
+    /// Whether the grace period of a generation is over, provided that it is replaced.
+    pub fn is_past_grace(&self, generation: &Generation, state: &PartitionState) -> bool {
+        let (start, high_watermark) = (state.earliest_offset(), state.high_watermark());
+        generation
+            .end()
+            .is_none_or(|end| self.grace.effective().has_passed(end, start, high_watermark))
+    }
+
+    /// The offset up to which segments are to be deleted.
+    pub fn expired_end(&self, state: &PartitionState) -> i64 {
+        state.earliest_offset().min(self.grace.effective().start_offset)
+    }
+
     /// The generations that are to be deleted, each with the offset up to which a newer copy has to be
     /// confirmed first.
     pub fn obsolete(
@@ -183,22 +249,19 @@ impl BackupProgress {
         state: &PartitionState,
         policy: Policy,
     ) -> Vec<(GenerationName, Option<i64>)> {
-        let (start, usable) = (state.earliest_offset(), self.usable().map(|it| it.name));
+        let (start, is_replaced) = (state.earliest_offset(), self.replaced(state, policy));
         let select = |it: &Generation| {
-            let is_replaced = match policy.destination {
-                Destination::Tier => state.cold_end().is_some_and(|end| it.end() <= Some(end)),
-                Destination::Backup | Destination::None => Some(it.name) < usable,
-            };
+            let is_expired = is_replaced(it) && self.is_past_grace(it, state);
             let is_abandoned = self.outrun == Some(it.name) && !it.is_usable();
             let end = it.end().filter(|end| *end > start && !policy.is_given_up && !is_abandoned);
-            (policy.is_given_up || is_replaced || is_abandoned).then_some((it.name, end))
+            (policy.is_given_up || is_expired || is_abandoned).then_some((it.name, end))
         };
         self.generations.iter().filter_map(select).collect()
     }
 
     /// Whether any segment or generation is to be deleted.
     pub fn is_cleanup_due(&self, state: &PartitionState, policy: Policy, mark: Mark) -> bool {
-        let has_expired = |it: &Generation| it.first_end <= state.earliest_offset();
+        let has_expired = |it: &Generation| it.first_end <= self.expired_end(state);
         self.surveyed == Some(mark)
             && (self.generations.iter().any(has_expired)
                 || !self.obsolete(state, policy).is_empty())

@@ -49,15 +49,22 @@ impl Surveyor {
     /// are known as of `mark`.
     pub async fn survey(&self, job: Job<'_>, mark: Mark) -> Result<bool, StoreError> {
         let (id, epoch) = (job.partition.id, job.leader_epoch);
-        let state = self.schedule.backup(id, epoch, |it| (it.listed.take(), it.trusted.clone()));
-        let Some((Some(names), mut trusted)) = state else {
+        let state = self.schedule.backup(id, epoch, |it| {
+            Some((it.listed.take()?, it.trusted.clone(), it.generations.clone()))
+        });
+        let Some((names, mut trusted, known)) = state.flatten() else {
             return Ok(self.schedule.backup(id, epoch, |it| it.surveyed) == Some(Some(mark)));
         };
-        trusted.retain(|name| names.contains(name));
-        let mut generations = Vec::new();
-        for name in names {
-            let generation = read(job, name).await?;
+        trusted.retain(|name| names.binary_search(name).is_ok());
+        let (mut generations, mut is_replaced) = (Vec::new(), false);
+        for name in names.into_iter().rev() {
+            // Generations that only await the end of their grace period are read once.
+            let generation = match known.binary_search_by_key(&name, |it| it.name) {
+                Ok(nth) if is_replaced => known[nth],
+                _ => read(job, name).await?,
+            };
             if trusted.contains(&name) || self.matches_log(job, &generation).await? {
+                is_replaced |= generation.is_usable();
                 trusted.insert(name);
                 generations.push(generation);
             } else {
@@ -67,6 +74,7 @@ impl Surveyor {
                 self.schedule.collect_soon(id);
             }
         }
+        generations.reverse();
         let state = job.partition.state();
         let policy = Policy::of(&state, &self.collector.images.current());
         let surveyed = self.schedule.backup(id, epoch, |it| {

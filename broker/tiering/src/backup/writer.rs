@@ -1,23 +1,30 @@
 //! Uploads the next segment of a backup, and begins a new generation when that is needed.
 //!
-//! Compaction does not wait for a backup. If it removes a tombstone or a marker before the upload,
+//! Compaction does not wait for the next upload. If it removes a tombstone or a marker before the upload,
 //! the generation would keep a deleted key, or let the producer's next marker commit aborted records.
 //! Such a generation is left as it is and replaced, like a consumer that has to start again after
-//! `delete.retention.ms`.
+//! `delete.retention.ms`. Until the new generation is up to date, the leader holds compaction back
+//! ([`Hold`]), so that the upload ends however short that retention is.
 
 use std::rc::Rc;
 
 use context::Images;
+use partition::Hold;
 use remote_log::{BackupNote, GenerationName, SegmentName};
 use replica::{Flusher, OnlineLog, Partition};
-use runtime::time::wall_clock_ms;
+use runtime::time::{Instant, wall_clock_ms};
 
 use super::generations::{Generation, LogSize};
+use super::policy::{Destination, Policy};
 use super::progress::{BackupProgress, Begun, Job};
 use super::survey::confirm_leader;
 use crate::collect::Collector;
 use crate::schedule::Schedule;
 use crate::upload::{Uploaded, Uploader};
+
+/// While compaction pauses, closed segments up to this size go into one upload: they may be rolled
+/// faster than they could be uploaded one by one.
+const LAST_STRETCH_BYTES_MAX: u64 = 8 << 20;
 
 /// Extends the backups of a shard's partitions.
 pub(crate) struct BackupWriter {
@@ -42,9 +49,27 @@ impl BackupWriter {
         if partition.log_summary().end_offset < wanted_end.max(start + 1).min(stable_end) {
             self.flusher.flush().await.ok()?;
         }
-        let closed_end = log.backlog(start).await.ok()?.segment_end;
+        let backlog = log.backlog(start).await.ok()?;
+        let is_last_stretch = partition.state().purge().hold() == Hold::Records
+            && backlog.closed_bytes <= LAST_STRETCH_BYTES_MAX;
+        let closed_end = backlog.segment_end.filter(|_| !is_last_stretch);
         Some(closed_end.unwrap_or(partition.log_summary().end_offset).min(stable_end))
             .filter(|end| *end > start)
+    }
+
+    /// Keeps the hold on compaction that a new generation has begun, for as long as that needs it.
+    pub fn adjust_hold(&self, partition: &Partition) {
+        let state = partition.state();
+        if state.purge().hold() == Hold::Nothing {
+            return;
+        }
+        let is_uploading = state.leads()
+            && Policy::of(&state, &self.images.current()).destination == Destination::Backup;
+        let needed = |it: &mut BackupProgress| it.hold(state.earliest_offset(), Instant::now());
+        let hold =
+            is_uploading.then(|| self.schedule.backup(partition.id, state.leader_epoch(), needed));
+        drop(state);
+        partition.advance_purge(|purge| purge.set_hold(hold.flatten().unwrap_or_default()));
     }
 
     /// Uploads one segment. Returns `None` if that failed.
@@ -97,7 +122,9 @@ fn choose(
     start: i64,
     size: LogSize,
 ) -> Generation {
-    let may_rewrite = progress.generations.len() == 1;
+    // Copies must not pile up in a store that fails to delete them.
+    let mut earlier = progress.generations.iter().rev().skip(1);
+    let may_rewrite = !earlier.any(|it| progress.is_past_grace(it, &partition.state()));
     let current = progress.current(start).copied();
     let current = current.filter(|it| !(may_rewrite && it.is_usable() && it.is_wasteful(size)));
     let generation = current.unwrap_or_else(|| {
@@ -111,7 +138,16 @@ fn choose(
     });
     if generation.tip.is_none() {
         let (name, cleaned_offset) = (generation.name, partition.log_summary().cleaned_offset);
-        progress.begun = Some(Begun { name, at_ms: wall_clock_ms(), cleaned_offset });
+        partition.advance_purge(|purge| purge.set_hold(Hold::Tombstones));
+        let purge_offset = partition.state().purge().offset();
+        progress.begun = Some(Begun {
+            name,
+            at_ms: wall_clock_ms(),
+            cleaned_offset,
+            purge_offset,
+            wanted_end: progress.wanted_end,
+            chasing_since: None,
+        });
     }
     generation
 }
@@ -165,7 +201,13 @@ fn may_lack_tombstones(
     generation: &Generation,
 ) -> bool {
     let begun = progress.begun.filter(|begun| begun.name == generation.name);
-    if begun.is_some_and(|begun| begun.cleaned_offset == partition.log_summary().cleaned_offset) {
+    let purge = partition.state().purge();
+    // A repair may raise the purge offset even while it is held.
+    let has_all = |begun: Begun| {
+        begun.cleaned_offset == partition.log_summary().cleaned_offset
+            || purge.hold() != Hold::Nothing && begun.purge_offset == purge.offset()
+    };
+    if begun.is_some_and(has_all) {
         return false;
     }
     let end = generation.end().filter(|_| generation.is_usable());

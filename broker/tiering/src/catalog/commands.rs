@@ -7,7 +7,7 @@ use std::time::Duration;
 use context::Sharded;
 use futures_util::future::join_all;
 use metadata::METADATA_SHARD;
-use remote_log::{ManifestName, StoreError};
+use remote_log::{CheckedPoint, ManifestName, StoreError, check_points};
 use runtime::time::timeout;
 
 use super::error::CustodyError;
@@ -47,22 +47,25 @@ pub async fn write_catalogs(
 /// What the manifests in the store offer to a restore.
 #[derive(Debug, Default)]
 pub struct StoredPoints {
-    /// Oldest first.
-    pub names: Vec<ManifestName>,
-    /// The newest one whose records are all uploaded.
-    pub complete: Option<ManifestName>,
+    /// The points, oldest first, if they were compared with the uploads.
+    pub checked: Vec<CheckedPoint>,
+    /// Their names otherwise.
+    pub unchecked: Vec<ManifestName>,
     /// The name of each deleted topic that has uploads, and the time of its deletion.
     pub deleted: Vec<(String, i64)>,
     /// How long those uploads stay.
     pub retention_ms: i64,
 }
 
-/// Reads the restore points from the store.
+/// Reads the restore points from the store. To get them checked, it lists every uploaded partition.
 ///
 /// # Errors
 /// [`CustodyError`]; a retry is safe.
-pub async fn restore_points(shard: &Rc<CatalogWriter>) -> Result<StoredPoints, CustodyError> {
-    let read = |there: Rc<CatalogWriter>| async move {
+pub async fn restore_points(
+    shard: &Rc<CatalogWriter>,
+    is_checked: bool,
+) -> Result<StoredPoints, CustodyError> {
+    let read = move |there: Rc<CatalogWriter>| async move {
         if there.writer.latest().remote_directory.is_none() {
             return Ok(StoredPoints::default());
         }
@@ -70,9 +73,14 @@ pub async fn restore_points(shard: &Rc<CatalogWriter>) -> Result<StoredPoints, C
         let newest = timeout(READ_TIMEOUT, topics.manifests.newest(&bucket)).await;
         let newest = newest.map_err(|_| StoreError::Failed("a read timed out".to_owned()))??;
         let deleted = topics.restorable(&bucket).await?.into_values();
+        let names = newest.listing.names();
+        let (checked, unchecked) = match is_checked {
+            true => (check_points(&bucket, bucket.layout(), names).await?, Vec::new()),
+            false => (Vec::new(), names.to_vec()),
+        };
         Ok(StoredPoints {
-            names: newest.listing.names().to_vec(),
-            complete: newest.complete(&bucket).await?,
+            checked,
+            unchecked,
             deleted: deleted.map(|it| (it.topic.name, it.deleted_ms)).collect(),
             retention_ms: topics.retention_ms(),
         })

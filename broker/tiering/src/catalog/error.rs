@@ -49,6 +49,9 @@ pub enum CustodyError {
     /// Another node writes the catalog of topics.
     #[error("this node does not write the catalog of topics")]
     NotSteward,
+    /// A purge was begun, or the node does not lead all its partitions.
+    #[error("the leader has not finished the purge")]
+    Purging,
     /// The offsets of some groups cannot be read.
     #[error("a group coordinator is loading or has no leader; try again")]
     Groups,

@@ -99,7 +99,8 @@ impl ManifestWriter {
             self.announced.set(newest);
         }
         if demand == ManifestDemand::Available && !bucket.defers_deletions() {
-            let obsolete = listing.obsolete(self.steward.shard.node.clock.expiry_ms());
+            let now_ms = self.steward.shard.node.clock.expiry_ms();
+            let obsolete = listing.obsolete(now_ms, self.topics.retention_ms());
             let dirs = obsolete.iter().take(DELETIONS_MAX).map(|name| name.dir(layout));
             bucket.delete_dirs(&Vec::from_iter(dirs)).await?;
         }

@@ -24,5 +24,5 @@ pub use commands::{
 pub use error::CustodyError;
 pub use manifest_writer::ManifestDemand;
 pub use settings::{SecretsState, secrets_key};
-pub(crate) use stored_manifests::newest_manifest;
+pub(crate) use stored_manifests::{list as list_manifests, newest_manifest};
 pub use writer::CatalogWriter;

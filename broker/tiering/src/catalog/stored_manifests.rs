@@ -9,8 +9,8 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::future::try_join_all;
 use remote_log::{
-    CorruptObject, GroupCatalog, Manifest, ManifestListing, ManifestName, OffsetCatalog,
-    StoreError, decode_object,
+    BackupNote, CorruptObject, GroupCatalog, Holdings, Manifest, ManifestListing, ManifestName,
+    OffsetCatalog, PointStore, SegmentName, StoreError, decode_object,
 };
 use runtime::task::compute;
 use runtime::time::Instant;
@@ -39,7 +39,7 @@ impl StoredManifests {
         let listing = list(bucket).await?;
         for &name in listing.names().iter().rev() {
             if self.cached(name).is_none()
-                && let Some(manifest) = read(bucket, name).await?
+                && let Some(manifest) = bucket.manifest(name).await?
             {
                 self.remember(name, manifest);
             }
@@ -69,20 +69,27 @@ impl StoredManifests {
     }
 }
 
-impl Newest {
-    /// The newest manifest for which [`Manifest::is_complete`] holds.
-    pub async fn complete(&self, bucket: &Bucket) -> Result<Option<ManifestName>, StoreError> {
-        for &name in self.listing.names().iter().rev() {
-            let newest = self.manifest.clone();
-            let manifest = match Some(name) == self.name {
-                true => Some(newest.clone()),
-                false => read(bucket, name).await?,
-            };
-            if compute(move || manifest.is_some_and(|it| it.is_complete(&newest))).await {
-                return Ok(Some(name));
-            }
-        }
-        Ok(None)
+impl PointStore for Bucket {
+    type Error = StoreError;
+
+    async fn manifest(&self, name: ManifestName) -> Result<Option<Arc<Manifest>>, StoreError> {
+        // The shard checks only the frame; the body may be large.
+        let check = |bytes: Bytes| decode_object::<()>(&bytes).is_ok().then_some(bytes);
+        let bytes = self.read_valid(&name.key(self.layout()), None, check).await?;
+        Ok(compute(move || decode_object::<Manifest>(&bytes?).ok().map(Arc::new)).await)
+    }
+
+    async fn holdings(&self, dir: String) -> Result<Holdings, StoreError> {
+        let objects = self.list_objects(&dir).await?;
+        Ok(compute(move || Holdings::parse(dir, &objects)).await)
+    }
+
+    async fn note(
+        &self,
+        key: &str,
+        segment: SegmentName,
+    ) -> Result<Option<BackupNote>, StoreError> {
+        self.read_valid(key, None, |bytes| BackupNote::decode(&bytes, segment).ok()).await
     }
 }
 
@@ -92,16 +99,8 @@ pub(crate) async fn newest_manifest(bucket: &Bucket) -> Result<Manifest, StoreEr
     Ok(Arc::unwrap_or_clone(newest.manifest))
 }
 
-pub(super) async fn list(bucket: &Bucket) -> Result<ManifestListing, StoreError> {
+pub(crate) async fn list(bucket: &Bucket) -> Result<ManifestListing, StoreError> {
     Ok(ManifestListing::parse(&bucket.list_objects(&bucket.layout().manifests()).await?))
-}
-
-/// `None` if the manifest is missing or corrupt.
-async fn read(bucket: &Bucket, name: ManifestName) -> Result<Option<Arc<Manifest>>, StoreError> {
-    // The shard checks only the frame; the body may be large.
-    let check = |bytes: Bytes| decode_object::<()>(&bytes).is_ok().then_some(bytes);
-    let bytes = bucket.read_valid(&name.key(bucket.layout()), None, check).await?;
-    Ok(compute(move || decode_object::<Manifest>(&bytes?).ok().map(Arc::new)).await)
 }
 
 async fn offset_catalogs(bucket: &Bucket) -> Result<Vec<(OffsetCatalog, Vec<i64>)>, StoreError> {

@@ -4,6 +4,7 @@
 //!
 //! Invariants:
 //! - A replica with records is only extended, and never across a lost block: a marker may be in it.
+//! - Records before the reported log start offset, which only restore points keep, never return.
 //! - An upload that the partition does not continue with stays in the store. One after its end is
 //!   unknown to the next leader. One before its start would pass for expired, so it gets a marker.
 
@@ -122,8 +123,12 @@ impl Downloader {
 
     /// See [`recovery::RemoteLogSource::download`].
     pub async fn download(&self, replica: &mut ElectedReplica) -> Result<(), CopyError> {
-        let Some(mut remains) = self.find(replica.partition().id).await.map_err(failed)? else {
-            return Ok(());
+        let id = replica.partition().id;
+        let Some((bucket, dir)) = self.store.locate(id) else { return Ok(()) };
+        let reported = self.log_start(&bucket, id).await.map_err(failed)?;
+        drop_deleted_segments(replica.partition(), reported);
+        let Some(mut remains) = self.find(id).await.map_err(failed)? else {
+            return skip_deleted_uploads(&bucket, &dir, replica, reported).await;
         };
         let (start, end, is_new) = {
             let state = replica.partition().state();
@@ -164,6 +169,39 @@ impl Downloader {
         }
         remains.keep_skipped(replica).await
     }
+}
+
+/// Drops the remote segments whose deletion an elected replica has missed.
+fn drop_deleted_segments(partition: &Partition, reported: ReportedLogStart) {
+    let (is_tiered, local_start) = {
+        let state = partition.state();
+        (state.cold_end().is_some(), state.log_start_offset())
+    };
+    if is_tiered {
+        change_remote(partition, |remote| remote.advance_start(reported.0.min(local_start)));
+    }
+}
+
+/// Starts a new replica after the uploads in `dir`, if all their records are deleted. At offset 0, it
+/// would make them the partition's records again.
+async fn skip_deleted_uploads(
+    bucket: &Bucket,
+    dir: &str,
+    replica: &mut ElectedReplica,
+    reported: ReportedLogStart,
+) -> Result<(), CopyError> {
+    let is_new = {
+        let state = replica.partition().state();
+        state.is_adding() && state.high_watermark() < reported.0
+    };
+    let names = if is_new { bucket.list(dir).await.map_err(failed)? } else { Vec::new() };
+    if !names.is_empty() {
+        replica.skip_to(reported.0, &reported).await?;
+    }
+    if names.iter().any(|name| SegmentName::parse(name).is_some()) {
+        change_remote(replica.partition(), |remote| remote.begin(reported.0));
+    }
+    Ok(())
 }
 
 /// What the store has of one partition.

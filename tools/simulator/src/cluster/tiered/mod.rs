@@ -6,6 +6,7 @@
 pub mod backup;
 mod contents;
 mod damage;
+mod grace;
 pub mod group_offsets;
 mod low_space;
 pub mod restore;

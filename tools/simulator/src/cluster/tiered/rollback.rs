@@ -44,7 +44,16 @@ pub async fn go_back_in_time(cluster: &Cluster) -> Result<(), String> {
             cluster.mark("a drive with uploaded segments became nearly full");
             super::low_space::fill_a_drive(&original, cluster.below(3) as usize).await
         }
+    }?;
+    if cluster.plan.choice("grace period", 4) > 0 {
+        return Ok(());
     }
+    original.kill().await;
+    let trimmed =
+        Site::new(&cluster.world, original.nodes.len(), Store::default(), TASK_INTERVALS[0]);
+    trimmed.start();
+    cluster.mark("trimmed records stayed in the object store for the grace period");
+    super::grace::outlive_a_trim(&trimmed).await
 }
 
 async fn write_cold(site: &Site, topic: &str, written: &mut Written) -> Result<(), String> {

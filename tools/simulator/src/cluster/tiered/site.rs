@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use millrace::node::NodeContext;
 use protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
+use protocol::messages::delete_records_request::{DeleteRecordsPartition, DeleteRecordsTopic};
 use protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use protocol::messages::incremental_alter_configs_request::{
     AlterConfigsResource, AlterableConfig,
@@ -16,7 +17,7 @@ use protocol::messages::incremental_alter_configs_request::{
 use protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 use protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
 use protocol::messages::{
-    BrokerId, CreateTopicsRequest, DeleteTopicsRequest, FetchRequest,
+    BrokerId, CreateTopicsRequest, DeleteRecordsRequest, DeleteTopicsRequest, FetchRequest,
     IncrementalAlterConfigsRequest, ListOffsetsRequest, ProduceRequest,
 };
 use protocol::{ApiRequest, ErrorCode};
@@ -195,21 +196,41 @@ impl Site {
                 .push(long_ago_ms, None, Some(format!("{value:<500}").as_bytes()), &[])
                 .expect("it fits");
             let batch = bytes::Bytes::copy_from_slice(batch.finish().expect("it has a record"));
-            let partition = PartitionProduceData::default().with_records(Some(batch.clone()));
-            let data = TopicProduceData::default()
-                .with_name(topic_name(topic))
-                .with_partition_data(vec![partition]);
-            let request = ProduceRequest::default()
-                .with_acks(-1)
-                .with_timeout_ms(10_000)
-                .with_topic_data(vec![data]);
-            let offset = self.until("append a batch", &request, |response| {
-                let appended = &response.responses[0].partition_responses[0];
-                (appended.error_code == 0).then_some(appended.base_offset)
-            });
-            written.insert(offset.await?, batch[BATCH_HEADER_BYTES..].to_vec());
+            written.insert(
+                self.append(topic, batch.clone()).await?,
+                batch[BATCH_HEADER_BYTES..].to_vec(),
+            );
         }
         Ok(())
+    }
+
+    /// Returns the batch's offset.
+    pub async fn append(&self, topic: &str, batch: bytes::Bytes) -> Result<i64, String> {
+        let partition = PartitionProduceData::default().with_records(Some(batch));
+        let data = TopicProduceData::default()
+            .with_name(topic_name(topic))
+            .with_partition_data(vec![partition]);
+        let request = ProduceRequest::default()
+            .with_acks(-1)
+            .with_timeout_ms(10_000)
+            .with_topic_data(vec![data]);
+        self.until("append a batch", &request, |response| {
+            let appended = &response.responses[0].partition_responses[0];
+            (appended.error_code == 0).then_some(appended.base_offset)
+        })
+        .await
+    }
+
+    /// Deletes the records before `offset`.
+    pub async fn trim(&self, topic: &str, offset: i64) -> Result<(), String> {
+        let of = DeleteRecordsTopic::default()
+            .with_name(topic_name(topic))
+            .with_partitions(vec![DeleteRecordsPartition::default().with_offset(offset)]);
+        let request = DeleteRecordsRequest::default().with_topics(vec![of]).with_timeout_ms(10_000);
+        self.until("trim a topic", &request, |it| {
+            (it.topics[0].partitions[0].error_code == 0).then_some(())
+        })
+        .await
     }
 
     /// Checks that every written batch is served.
@@ -257,7 +278,12 @@ impl Site {
         self.alter(RESOURCE_TYPE, "", &[(OPERATION, CONFIRM), (FORCE, &force.to_string())]).await
     }
 
-    async fn alter(&self, kind: i8, name: &str, configs: &[(&str, &str)]) -> Result<(), String> {
+    pub async fn alter(
+        &self,
+        kind: i8,
+        name: &str,
+        configs: &[(&str, &str)],
+    ) -> Result<(), String> {
         let config = |(key, value): &(&str, &str)| {
             AlterableConfig::default().with_name(text(key)).with_value(Some(text(value)))
         };

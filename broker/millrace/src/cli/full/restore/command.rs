@@ -126,11 +126,9 @@ fn store_and_key(args: &RestoreArgs) -> Result<(StoreOptions, Option<SealKey>), 
 }
 
 fn list(archive: &Archive, as_json: bool) -> Result<(), Box<dyn Error>> {
-    let (mut found, complete) = (RestorePoints::default(), archive.manifests.newest_complete()?);
-    found.points.extend(archive.manifests.names.iter().map(|name| RestorePoint {
-        time_ms: name.time_ms,
-        is_requested: name.is_requested,
-        is_complete: Some(*name) <= complete,
+    let mut found = RestorePoints::default();
+    found.points.extend(archive.manifests.points()?.into_iter().map(|it| {
+        RestorePoint::lacking(it.name.time_ms, it.name.is_requested, it.pending, it.lost)
     }));
     found.deleted.extend(deleted_topics(archive).map(|it| DeletedBackup {
         topic: it.topic.name.clone(),
