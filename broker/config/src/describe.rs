@@ -12,6 +12,7 @@ use crate::group_config::GroupOverrides;
 use crate::group_keys::{broker_key_of_group, group_keys};
 use crate::key::{Key, KeyType, Meaning};
 use crate::security_protocol::is_listener_security_key;
+use crate::tiering::BACKUP_KEY;
 use crate::topic_config::TopicConfig;
 use crate::topic_keys::{broker_key_of_topic, topic_keys};
 use crate::topic_overrides::TopicOverrides;
@@ -169,11 +170,17 @@ impl TopicOverrides {
                 let source = ConfigSource::DynamicTopic;
                 let synonym = Synonym { name: key.name.to_owned(), value: value.clone(), source };
                 synonyms.insert(0, synonym);
+            } else if key.name == BACKUP_KEY && broker.integer(BACKUP_KEY) < Some(0) {
+                // A tiered topic has a default of its own.
+                let source = ConfigSource::Default;
+                synonyms =
+                    vec![Synonym { name: key.name.to_owned(), value: value.clone(), source }];
             }
             entry_of(key, value, synonyms)
         };
         let is_shown = |key: &&Key| {
             !key.internal
+                || (key.name == BACKUP_KEY && self.is_tiered())
                 || self.get(key.name).is_some()
                 || (key.since_kafka_4_4 && config.text_of(key.name).as_deref() != key.default)
         };

@@ -84,8 +84,8 @@ pub use socket_listeners::SocketListener;
 pub use throttled_replicas::ThrottledReplicas;
 pub use tiering::{BACKUP_KEY, RemoteConfig, SECRETS_KEY, TIERING_KEY, TopicTiering};
 pub use topic_config::{
-    CleanupPolicy, CompressionType, ConditionalAppend, Durability, TimestampType, TopicClass,
-    TopicConfig,
+    CleanupPolicy, CompressionType, ConditionalAppend, DeletionStage, Durability, TimestampType,
+    TopicClass, TopicConfig,
 };
 pub use topic_keys::{topic_key, topic_keys};
 pub use topic_list::TopicList;

@@ -20,6 +20,10 @@ const SYSTEM_KEY: &str = "remote.log.storage.system.enable";
 const URL_KEY: &str = "millrace.remote.url";
 /// The value of a local limit that stands for the topic's overall limit.
 const SAME_AS_TOTAL: i64 = -2;
+/// The backup interval of a tiered topic that gets none otherwise. A restore moves all groups back
+/// by up to this time. Each early upload stays a remote segment, so it adds up to 24 a day.
+const TIERED_INTERVAL_MS: i64 = 3_600_000;
+const DELETED_RETENTION_KEY: &str = "millrace.backup.deleted.retention.ms";
 
 /// A topic's tiering settings.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -52,6 +56,33 @@ impl TopicTiering {
             local_retention_bytes: limit("local.retention.bytes", "retention.bytes"),
             backup_interval_ms: backup_interval_ms(value(BACKUP_KEY)),
         }
+    }
+
+    /// Whether the topic's records are uploaded, as remote segments or as a backup.
+    pub fn is_uploaded(&self) -> bool {
+        match self.is_enabled {
+            true => !self.is_copy_disabled,
+            false => self.backup_interval_ms.is_some(),
+        }
+    }
+}
+
+/// The backup interval of a topic that does not set its own.
+pub(crate) fn default_backup_interval(
+    overrides: &TopicOverrides,
+    broker: &BrokerValues,
+) -> Option<Value> {
+    let inherited = broker.value(BACKUP_KEY);
+    match overrides.is_tiered() && backup_interval_ms(inherited.clone()).is_none() {
+        true => Some(Value::Integer(TIERED_INTERVAL_MS)),
+        false => inherited,
+    }
+}
+
+impl BrokerValues {
+    /// How long the uploads of a deleted topic stay.
+    pub fn deleted_retention_ms(&self) -> i64 {
+        self.integer(DELETED_RETENTION_KEY).unwrap_or_default()
     }
 }
 
@@ -90,9 +121,7 @@ impl RemoteConfig {
             is_enabled: values.boolean(SYSTEM_KEY),
             task_interval: millis("remote.log.manager.task.interval.ms"),
             catalog_interval: millis("millrace.remote.catalog.interval.ms"),
-            deleted_retention_ms: values
-                .integer("millrace.backup.deleted.retention.ms")
-                .unwrap_or_default(),
+            deleted_retention_ms: values.deleted_retention_ms(),
             request_timeout: millis("millrace.remote.request.timeout.ms"),
             fetch_wait_max: millis("remote.fetch.max.wait.ms"),
             list_offsets_timeout: millis("remote.list.offsets.request.timeout.ms"),
@@ -242,6 +271,28 @@ mod tests {
         assert_eq!(verdict(TIERED, &format!("{backed_up} cleanup.policy=compact")), "");
         assert!(verdict("", backed_up).starts_with("A backup needs an object store"));
         assert_eq!(verdict("", "remote.storage.enable=false millrace.backup.interval.ms=-1"), "");
+    }
+
+    #[test]
+    fn a_tiered_topic_shows_a_backup_interval_unless_it_exempts_itself() {
+        use crate::ConfigSource::{Default, DynamicTopic, StaticBroker};
+        for (cluster, own, expected) in [
+            ("", "", (3_600_000, Default)),
+            ("millrace.backup.interval.ms=-1", "", (3_600_000, Default)),
+            ("millrace.backup.interval.ms=5", "", (5, StaticBroker)),
+            ("", "millrace.backup.interval.ms=-1", (-1, DynamicTopic)),
+        ] {
+            let (broker, _) =
+                BrokerValues::from_properties(&format!("{TIERED}\n{cluster}")).unwrap();
+            let topic = overrides(&format!("{TIERING_KEY}=true {own}"));
+            let entry = topic.describe(&broker).into_iter().find(|it| it.name == BACKUP_KEY);
+            let entry = entry.unwrap();
+            assert_eq!((entry.value.unwrap().parse::<i64>().unwrap(), entry.source), expected);
+            let interval_ms = TopicConfig::resolve(&topic, &broker).tiering.backup_interval_ms;
+            assert_eq!(interval_ms.unwrap_or(-1), expected.0);
+        }
+        let (broker, _) = BrokerValues::from_properties(TIERED).unwrap();
+        assert!(!TopicConfig::resolve(&overrides(""), &broker).tiering.is_uploaded());
     }
 
     #[test]

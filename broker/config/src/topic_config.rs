@@ -5,6 +5,7 @@
 use crate::broker_values::BrokerValues;
 use crate::schema_validation::SubjectNameStrategy;
 use crate::throttled_replicas::ThrottledReplicas;
+use crate::tiering::{BACKUP_KEY, default_backup_interval};
 use crate::topic_keys::{broker_key_of_topic, topic_key};
 use crate::topic_overrides::TopicOverrides;
 use crate::value::Value;
@@ -58,6 +59,15 @@ pub enum TimestampType {
     LogAppendTime,
 }
 
+/// The progress of a deletion that waits for the topic's last uploads.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum DeletionStage {
+    /// Leaders append only the markers of open transactions.
+    Uploading,
+    /// Leaders also abort those transactions.
+    Aborting,
+}
+
 #[derive(Clone, Debug, PartialEq)]
 pub struct TopicConfig {
     pub durability: Durability,
@@ -96,6 +106,8 @@ pub struct TopicConfig {
     pub conditional_append: ConditionalAppend,
     /// The topic is a copy that has not been promoted. This is topic state rather than a key.
     pub read_only: bool,
+    /// Set while the topic is being deleted. This is topic state too.
+    pub deletion: Option<DeletionStage>,
     pub tiering: crate::TopicTiering,
     /// The effective text of every key, for `DescribeConfigs`, in table order.
     texts: Vec<(&'static str, Option<String>)>,
@@ -175,6 +187,7 @@ impl TopicConfig {
                 _ => ConditionalAppend::Off,
             },
             read_only: false,
+            deletion: None,
             texts,
         }
     }
@@ -216,6 +229,7 @@ impl View<'_> {
             }
             "flush.ms" => scaled("log.flush.interval.ms", 1)
                 .or_else(|| scaled("log.flush.scheduler.interval.ms", 1)),
+            BACKUP_KEY => default_backup_interval(self.overrides, self.broker),
             _ => self.broker.value(broker_key_of_topic(name)?),
         }
     }

@@ -84,7 +84,7 @@ const KEYS: &[Key] = &[
     boolean("remote.log.delete.on.disable", V1).default("false")
         .applied("Allows turning remote.storage.enable off, which deletes the remote segments."),
     long("millrace.backup.interval.ms", V9).default("-1").valid(AtLeast(-1)).internal()
-        .applied("Age at which records are uploaded to the object store for millrace restore, whether or not the topic is tiered; -1 for no backup."),
+        .applied("Age at which records are uploaded to the object store for millrace restore, even from the open segment; -1 for no backup. A tiered topic defaults to 3600000, and with -1 uploads only closed segments."),
     int("internal.segment.bytes", V1).internal()
         .applied("Segment size below the smallest segment.bytes, for tests."),
     boolean("errors.deadletterqueue.group.enable", V2).default("false").since_kafka_4_4()

@@ -91,9 +91,9 @@ pub(super) const KEYS: &[Key] = &[
     long("millrace.remote.catalog.interval.ms", V1).default("5000").valid(AtLeast(100))
         .applied("How often changed topics, configs, end offsets and group offsets are written to the object store for millrace restore; at most remote.log.manager.task.interval.ms."),
     long("millrace.backup.interval.ms", V9).default("-1").valid(AtLeast(-1)).high().dynamic()
-        .applied("The millrace.backup.interval.ms of topics that do not set their own."),
+        .applied("Age at which the records of all topics are uploaded for millrace restore, unless a topic sets its own. With -1, tiered topics use one hour and other topics have no backup."),
     long("millrace.backup.deleted.retention.ms", V12).default("86400000").valid(AtLeast(0)).dynamic()
-        .applied("How long the uploads of a deleted topic, tiered or backed up, stay in the object store for millrace restore."),
+        .applied("How long the uploads of a deleted topic, tiered or backed up, stay in the object store for millrace restore. With 0, a deletion does not upload the last records."),
     password("millrace.backup.secrets.key", V1)
         .applied("64 hexadecimal digits, the same on all nodes. If set, SCRAM credentials and secret configs are encrypted with it and written to the object store for millrace restore."),
 ];
