@@ -74,7 +74,9 @@ impl KafkaCode for TopicError {
 impl KafkaCode for AppendError {
     fn code(&self) -> ErrorCode {
         match self {
-            AppendError::UnknownPartition => ErrorCode::UnknownTopicOrPartition,
+            AppendError::UnknownPartition | AppendError::Deleting => {
+                ErrorCode::UnknownTopicOrPartition
+            }
             AppendError::NotLeader | AppendError::TooEarly | AppendError::Stopping => {
                 ErrorCode::NotLeaderOrFollower
             }

@@ -5,7 +5,10 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail};
 use clap::Subcommand;
-use client::{BackupMode, Client, ClientError, ErrorCode, Partitions, RemoteStore, TopicOffsets};
+use client::{
+    BackupMode, Client, ClientError, ErrorCode, PartitionBackup, Partitions, RemoteStore,
+    TopicOffsets, UploadLoss,
+};
 use serde_json::json;
 
 use crate::backup_points;
@@ -119,8 +122,10 @@ fn print(
     if format == Output::Json {
         let topic = |(name, mode, lacking, age_ms)| json!({"name": name, "mode": mode, "lacking_offsets": lacking, "age_ms": age_ms});
         let topics = Vec::from_iter(rows.map(topic));
+        let lost = |(it, loss): (&PartitionBackup, UploadLoss)| json!({"topic": it.topic, "partition": it.index, "offsets": loss.offsets});
         let report = json!({
             "topics": topics, "unchecked": unchecked, "secrets": secrets, "restore_point": point,
+            "lost": Vec::from_iter(survey.losses().map(lost)),
         });
         return output::json(&report);
     }
@@ -136,7 +141,23 @@ fn print(
             unchecked.len()
         )
     });
-    output::lines(warning.into_iter().chain([remark, sentence]))
+    output::lines(survey.losses().map(describe_loss).chain(warning).chain([remark, sentence]))
+}
+
+fn describe_loss((partition, loss): (&PartitionBackup, UploadLoss)) -> String {
+    let PartitionBackup { topic, index, .. } = partition;
+    let trim = loss.trim_offset.map(|offset| {
+        format!(
+            ", or delete those and all earlier records with `millrace topic trim {topic} \
+             --partition {index} --before {offset}`"
+        )
+    });
+    format!(
+        "the store lacks {} offset(s) of {topic}-{index} that cannot be uploaded, so a restore needs \
+         --allow-data-loss; put back the files that `millrace cluster health` reports{}",
+        loss.offsets,
+        trim.unwrap_or_default()
+    )
 }
 
 fn status(connect: &Connect, timeout: Duration) -> Result<()> {
@@ -188,7 +209,9 @@ fn now(connect: &Connect, selected: &[String], timeout: Duration) -> Result<()> 
         .partition(|topic| survey.mode(topic) == Some(BackupMode::None));
     let upload_all = |client: &mut Client| {
         let mut ends = TopicOffsets::new();
-        until(deadline, INCOMPLETE, || upload(client, &topics, check, &mut ends))
+        let mut losses = Vec::new();
+        until(deadline, INCOMPLETE, || upload(client, &topics, check, &mut ends, &mut losses))
+            .map(|()| losses)
     };
     // A partition without a leader prevents the restore point, and must not prevent other uploads.
     upload_all(&mut client)?;
@@ -202,8 +225,12 @@ fn now(connect: &Connect, selected: &[String], timeout: Duration) -> Result<()> 
     })?;
     // A transaction's markers follow the response to its commit. The first round waits until they
     // are written, and the second uploads them.
-    (0..2).try_for_each(|_| upload_all(&mut client))?;
+    upload_all(&mut client)?;
+    let losses = upload_all(&mut client)?;
     until(deadline, INCOMPLETE, || write_catalogs(&mut client))?;
+    if !losses.is_empty() {
+        bail!("{INCOMPLETE}, although all other records are uploaded: {}", losses.join("\n"));
+    }
     let time = position::show(point.map_or(began_ms, |it| it.time_ms));
     let mut sentence = format!("backed up {} topic(s) as of {time}", topics.len());
     if !skipped.is_empty() {
@@ -260,18 +287,21 @@ fn until(
 }
 
 /// Requests the uploads that are missing up to `ends`, which are filled in as leaders respond. A new
-/// leader does not know of earlier requests.
+/// leader does not know of earlier requests. `losses` gets a sentence for each incomplete partition.
 fn upload(
     client: &mut Client,
     topics: &[&String],
     check: Check<'_>,
     ends: &mut TopicOffsets,
+    losses: &mut Vec<String>,
 ) -> Result<Option<String>, ClientError> {
     // Unlike its report, a leader's response to ListOffsets is confirmed by a majority.
     for (partition, end) in Partitions::of(client).end_offsets()? {
         ends.entry(partition).or_insert(end);
     }
     let (survey, mut pending) = (survey_nodes(client, Some(check))?, Vec::new());
+    let selected = survey.losses().filter(|(it, _)| topics.contains(&&it.topic));
+    *losses = selected.map(describe_loss).collect();
     let mut requests = BTreeMap::<i32, Vec<_>>::new();
     for &topic in topics {
         for (index, report) in (0..).zip(survey.topics.get(topic).into_iter().flatten()) {
@@ -280,7 +310,7 @@ fn upload(
                 pending.push(format!("{topic}-{index} has no leader"));
                 continue;
             };
-            if report.mode != BackupMode::None && report.uploaded_end < Some(end) {
+            if report.mode != BackupMode::None && report.upload_end() < Some(end) {
                 requests.entry(*node).or_default().push((topic.as_str(), index, end));
                 pending.push(match report.stable_end < end {
                     true => format!("an open transaction holds back {topic}-{index}"),

@@ -43,7 +43,10 @@ pub fn print(mut found: RestorePoints, as_json: bool) -> Result<()> {
         });
         let deleted = deleted.map(|it| {
             let kept_until = it.expiry_ms.map(show);
-            json!({"name": it.topic, "deleted": show(it.deleted_ms), "kept_until": kept_until})
+            json!({
+                "name": it.topic, "deleted": show(it.deleted_ms), "kept_until": kept_until,
+                "loss": it.loss,
+            })
         });
         let (points, deleted) = (Vec::from_iter(points), Vec::from_iter(deleted));
         return output::json(&json!({"points": points, "deleted_topics": deleted}));
@@ -65,7 +68,8 @@ pub fn print(mut found: RestorePoints, as_json: bool) -> Result<()> {
     }
     output::lines([""])?;
     let rows = deleted.map(|it| {
-        vec![it.topic.clone(), show(it.deleted_ms), it.expiry_ms.map_or("-".to_owned(), show)]
+        let loss = it.loss.clone().unwrap_or_else(|| "-".to_owned());
+        vec![it.topic.clone(), show(it.deleted_ms), it.expiry_ms.map_or("-".to_owned(), show), loss]
     });
-    output::table(&["deleted topic", "deleted", "kept until"], rows)
+    output::table(&["deleted topic", "deleted", "kept until", "loss"], rows)
 }

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use client::{BackupMode, Client, ClientError, NodeBackups, PartitionBackup};
+use client::{BackupMode, Client, ClientError, NodeBackups, PartitionBackup, UploadLoss};
 
 /// What a restore would lack of some partitions. A figure is `None` unless it is known for all.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -15,7 +15,7 @@ pub struct BackupLag {
 impl BackupLag {
     fn of<'a>(reports: impl Iterator<Item = Option<&'a PartitionBackup>> + Clone) -> BackupLag {
         BackupLag {
-            offsets: reports.clone().map(|it| Some(it?.end - it?.uploaded_end?)).sum(),
+            offsets: reports.clone().map(|it| it?.lacking_offsets()).sum(),
             age_ms: reports.map(|it| it?.age_ms).reduce(|a, b| Some(a?.max(b?))).flatten(),
         }
     }
@@ -70,6 +70,11 @@ impl BackupSurvey {
     /// `None` if no partition of the topic has reported.
     pub(crate) fn mode(&self, topic: &str) -> Option<BackupMode> {
         self.topics.get(topic)?.iter().flatten().map(|(_, it)| it.mode).max()
+    }
+
+    /// The partitions whose uploads lack offsets that no further upload supplies.
+    pub(crate) fn losses(&self) -> impl Iterator<Item = (&PartitionBackup, UploadLoss)> {
+        self.topics.values().flatten().flatten().filter_map(|(_, it)| Some((it, it.loss?)))
     }
 
     /// The topics of which a leader has yet to read the store.

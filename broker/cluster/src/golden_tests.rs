@@ -124,7 +124,7 @@ fn messages_and_calls_keep_their_numbers() {
          160=ForwardRequest \
          161=NodeStats 170=PartitionEnds 171=SharePositions 190=FindSchemaIds \
          191=FindSchemaGuids 210=RemoteSegments 211=BegunEnd 212=WriteMarkersAt \
-         213=ManifestGroups 214=ManifestPartitions 215=ReleaseLocal \
+         213=ManifestGroups 214=ManifestPartitions 215=ReleaseLocal 216=FinishUploads \
          220=LinkProgress 221=LinkCommit \
          222=LinkDrain 223=LinkNotices 224=LinkListing 225=LinkOffsets 226=LinkOffsetRemoval \
          240=MeasureLoad 241=DescribeBalancer 270=LeaderChanges \

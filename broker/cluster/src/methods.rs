@@ -156,6 +156,8 @@ methods! {
     ManifestPartitions = 214,
     /// Asks a leader to release uploaded segments, for a replica that lacks space.
     ReleaseLocal = 215,
+    /// Asks a leader to upload the rest of partitions that are being deleted.
+    FinishUploads = 216,
     /// The progress of mirrors.
     LinkProgress = 220,
     /// Commits the group offsets that a link copies.

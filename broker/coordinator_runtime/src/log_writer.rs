@@ -139,6 +139,7 @@ fn as_failure(error: &AppendError) -> AppendFailure {
         | AppendError::CheckUnavailable(_)
         | AppendError::ConditionFailed { .. }
         | AppendError::ReadOnly
+        | AppendError::Deleting
         | AppendError::TooManyProducers
         | AppendError::TimedOut => AppendFailure::NotAvailable,
     }

@@ -64,6 +64,8 @@ pub struct Image {
     pub drive_failures: OrdMap<TopicId, u32>,
     /// The topics whose files may be removed.
     pub deleted_topics: crate::DeletedTopics,
+    /// What the object store lacks of deleted topics, oldest first.
+    pub deletion_losses: imbl::Vector<crate::DeletionLoss>,
     /// Dynamic configs of brokers and consumer groups.
     pub configs: StoredConfigs,
     /// First producer id not yet handed to a node.
@@ -110,6 +112,8 @@ pub struct Topic {
     pub internal: bool,
     /// Set if the topic is or was copied from elsewhere.
     pub origin: Option<Arc<crate::TopicOrigin>>,
+    /// Set while the topic is being deleted.
+    pub deletion: Option<config::DeletionStage>,
 }
 
 /// Everything a handler needs to know about one partition.
@@ -162,6 +166,7 @@ impl Image {
             nodes: OrdMap::new(),
             drive_failures: OrdMap::new(),
             deleted_topics: Default::default(),
+            deletion_losses: Default::default(),
             removed: OrdMap::new(),
             controller: None,
             groups: OrdMap::new(),
@@ -341,7 +346,7 @@ impl Image {
             MetadataRecord::RegisterBroker(broker) => self.register(broker, true),
             MetadataRecord::RegisterController(node) => self.register(node, false),
             MetadataRecord::Security(record) => crate::links::apply_security(self, record),
-            MetadataRecord::Remote(remote) => remote.apply_to(self),
+            MetadataRecord::Remote(remote) => remote.apply_to(self)?,
             MetadataRecord::Origin(origin) => {
                 origin.apply_to(&mut self.topics).map_err(contradiction)?
             }
@@ -400,6 +405,7 @@ impl Image {
                     overrides,
                     internal: INTERNAL_TOPICS.contains(&name.as_str()),
                     origin: None,
+                    deletion: None,
                 });
             }
             MetadataRecord::AddPartitions { topic, partitions } => {

@@ -94,6 +94,11 @@ impl MetadataRecord {
             Self::Drive(DriveRecord::Failures { .. }) => FormatVersion::V5,
             Self::Remote(RemoteRecord::Directory(_)) => FormatVersion::V5,
             Self::Remote(RemoteRecord::Ownership(_)) => FormatVersion::V7,
+            Self::Remote(
+                RemoteRecord::BeginDeletion(_)
+                | RemoteRecord::AbortTransactions(_)
+                | RemoteRecord::DeletionLoss(_),
+            ) => FormatVersion::V14,
         }
     }
 }

@@ -14,8 +14,9 @@ use crate::remote::RemoteRecord;
 
 impl Topic {
     pub(crate) fn to_records(&self) -> impl Iterator<Item = MetadataRecord> {
-        // `config` and `internal` are derived.
-        let Topic { id, name, partitions, overrides, origin, config: _, internal: _ } = self;
+        // `config` and `internal` are derived, and `deletion_record` stores `deletion`.
+        let Topic { id, name, partitions, overrides, origin, deletion: _, config: _, internal: _ } =
+            self;
         let create = MetadataRecord::CreateTopic {
             topic: *id,
             name: name.to_string(),
@@ -23,7 +24,8 @@ impl Topic {
             configs: overrides.iter().map(|(k, v)| (k.into(), v.into())).collect(),
         };
         let origin = origin.iter().filter(|_| !runtime::Mutant::ReadOnlyNotInSnapshot.is_on());
-        [create].into_iter().chain(origin.flat_map(|origin| origin.to_records(*id)))
+        let origin = origin.flat_map(|origin| origin.to_records(*id));
+        [create].into_iter().chain(origin).chain(self.deletion_record())
     }
 }
 
@@ -47,6 +49,7 @@ pub(crate) fn records_around_topics(image: &Image) -> (Vec<MetadataRecord>, Vec<
         partition_limits,
         drive_failures,
         deleted_topics,
+        deletion_losses,
         groups,
         reassignments,
         unclean,
@@ -112,6 +115,8 @@ pub(crate) fn records_around_topics(image: &Image) -> (Vec<MetadataRecord>, Vec<
     let directory = remote_directory.iter().map(|name| name.to_string());
     after.extend(directory.map(|name| MetadataRecord::Remote(RemoteRecord::Directory(name))));
     after.extend(remote_ownership.clone().map(RemoteRecord::Ownership).map(MetadataRecord::Remote));
+    let losses = deletion_losses.iter().cloned().map(RemoteRecord::DeletionLoss);
+    after.extend(losses.map(MetadataRecord::Remote));
     after.push(MetadataRecord::ProducerIds { next: *next_producer_id });
     (before, after)
 }

@@ -65,6 +65,8 @@ pub(crate) struct Topics {
     pinned: OrdSet<TopicId>,
     /// The topics with a partition in a group of another class than theirs.
     in_other_class: OrdSet<TopicId>,
+    /// The topics that are being deleted.
+    deleting: OrdSet<TopicId>,
     pub(crate) defaults: Arc<BrokerValues>,
     /// Shared by all topics without overrides.
     default_config: Arc<TopicConfig>,
@@ -93,6 +95,7 @@ impl Topics {
             compaction_lags: OrdSet::new(),
             pinned: OrdSet::new(),
             in_other_class: OrdSet::new(),
+            deleting: OrdSet::new(),
             default_config: Arc::new(TopicConfig::resolve(&TopicOverrides::default(), &defaults)),
             defaults,
         }
@@ -148,6 +151,11 @@ impl Topics {
         self.in_other_class.iter().filter_map(|id| self.by_id(*id))
     }
 
+    /// The topics that are being deleted, by id.
+    pub(crate) fn deleting(&self) -> impl Iterator<Item = &Arc<Topic>> {
+        self.deleting.iter().filter_map(|id| self.by_id(*id))
+    }
+
     /// The config of a topic with these overrides.
     pub(crate) fn resolve(&self, overrides: &TopicOverrides) -> Arc<TopicConfig> {
         match overrides.is_empty() {
@@ -183,6 +191,9 @@ impl Topics {
         if topic.config.read_only != topic.is_read_only() {
             Arc::make_mut(&mut topic.config).read_only = topic.is_read_only();
         }
+        if topic.config.deletion != topic.deletion {
+            Arc::make_mut(&mut topic.config).deletion = topic.deletion;
+        }
         self.replace(topic.id, Some(Arc::new(topic)));
     }
 
@@ -204,6 +215,7 @@ impl Topics {
             self.compaction_lags.remove(&(topic.config.max_compaction_lag_ms, id));
             self.pinned.remove(&id);
             self.in_other_class.remove(&id);
+            self.deleting.remove(&id);
         }
         if let Some(topic) = &after {
             let version = || Version(topic.clone());
@@ -213,6 +225,9 @@ impl Topics {
             self.name_lookup.insert(topic.name.clone(), version());
             if topic.config.cleanup_policy.compact {
                 self.compaction_lags.insert((topic.config.max_compaction_lag_ms, id));
+            }
+            if topic.deletion.is_some() {
+                self.deleting.insert(id);
             }
             if !topic.config.leader_racks.is_empty() {
                 self.pinned.insert(id);

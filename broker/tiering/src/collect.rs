@@ -175,6 +175,7 @@ impl Collector {
             // Until the takeover's marker is gone, a new generation would be marked too.
             backup.listed = (!is_taken_over).then_some(own_backups);
             backup.surveyed.take_if(|_| is_taken_over);
+            backup.omissions.is_listing_due = names.iter().any(|it| Layout::is_lossy(it));
             backup.audits.collected((is_audit && whole.is_ok()).then_some(began));
         });
         if are_others_marked {

@@ -124,13 +124,6 @@ impl Findings {
         self.0.borrow().get(&id).map(|it| it.missing.clone()).unwrap_or_default()
     }
 
-    /// The first offset from `start` on that is in a missing segment.
-    pub fn first_missing(&self, id: PartitionId, start: i64) -> Option<i64> {
-        let all = self.0.borrow();
-        let missing = all.get(&id)?.missing.iter().filter(|it| it.end_offset > start);
-        missing.map(|it| it.base_offset.max(start)).min()
-    }
-
     /// The names of all unknown segments and generations.
     pub fn unknown(&self) -> Vec<(PartitionId, String)> {
         let mut names = Vec::new();

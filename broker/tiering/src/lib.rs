@@ -31,6 +31,8 @@
 //! | `release.rs` | gives up local copies, and repeats uploads that the store has lost |
 //! | `low_space.rs`, `headroom.rs` | request early releases for a drive that is nearly full |
 //! | `audit.rs` | finds lost parts by their sizes in a listing |
+//! | `omissions.rs` | finds the offsets that uploads have left out, and uploads repaired ones again |
+//! | `deletion/` | uploads the rest of a topic before it is deleted |
 //! | `findings.rs` | reports unknown and missing segments |
 //! | `store.rs`, `bucket.rs` | requests to the store, with their metrics and log lines |
 //! | `cache.rs`, `loader.rs` | the cache of indexes and blocks, and read-ahead |
@@ -47,6 +49,7 @@ mod cache;
 mod catalog;
 mod changes;
 mod collect;
+mod deletion;
 mod duplicate;
 mod findings;
 mod headroom;
@@ -55,6 +58,7 @@ mod loader;
 mod lookup;
 mod low_space;
 mod object_writer;
+mod omissions;
 mod peer_copy;
 mod read;
 mod reindex;

@@ -75,6 +75,11 @@ impl ObjectWriter {
         Ok(())
     }
 
+    /// Writes an object without content.
+    pub async fn put_empty(&self, key: &str) -> Result<(), StoreError> {
+        self.retry(async || self.bucket.put(key, vec![Bytes::new()]).await).await
+    }
+
     /// Writes the encoded index after all parts, and confirms that the store still has them.
     pub async fn put_index(
         &self,

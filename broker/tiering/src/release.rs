@@ -140,7 +140,7 @@ impl Releaser {
             tracing::warn!(
                 partition = partition.name(),
                 offset,
-                "the object store has lost records that are still local; uploading them again"
+                "the object store lacks records that are still local; uploading them again"
             );
         }
         is_committed

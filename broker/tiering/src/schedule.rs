@@ -26,6 +26,8 @@ pub(crate) struct Schedule {
     pub jobs: Cell<usize>,
     /// Whether this shard has had a tiered partition since the node started.
     pub is_running: Cell<bool>,
+    /// When an upload of this shard last wrote a part.
+    pub part_written_at: Cell<Option<Instant>>,
 }
 
 impl Schedule {
@@ -63,6 +65,13 @@ impl Schedule {
             queue.remove(at);
             queue.push_front(id);
         }
+    }
+
+    /// Notes that an upload has written the part that ends at the offset `end`.
+    pub fn note_part(&self, id: PartitionId, leader_epoch: i32, end: i64) {
+        let now = Instant::now();
+        self.part_written_at.set(Some(now));
+        self.backup(id, leader_epoch, |it| it.last_uploads.as_mut().map(|it| it.reach(end, now)));
     }
 
     /// Permits uploads in this leader epoch.

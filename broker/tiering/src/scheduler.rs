@@ -20,11 +20,12 @@ use runtime::Mutant;
 use runtime::task::{self, Class};
 use runtime::time::{Instant, sleep, wall_clock_ms};
 
-use crate::backup::{BackupWriter, Cleanup, Destination, Job, Policy, Surveyor};
+use crate::backup::{Alerts, BackupWriter, Cleanup, Destination, Job, Policy, Surveyor};
 use crate::changes::Changes;
 use crate::collect::Collector;
 use crate::findings::Findings;
 use crate::loader::Loader;
+use crate::omissions::OmissionFinder;
 use crate::release::Releaser;
 use crate::retention::{apply_retention, is_roll_due};
 use crate::schedule::{BACKOFF_MAX, BACKOFF_MIN, Mark, Progress, Schedule};
@@ -74,6 +75,7 @@ pub(crate) struct Scheduler {
     pub surveyor: Surveyor,
     pub backups: BackupWriter,
     pub cleanup: Cleanup,
+    pub omissions: OmissionFinder,
 }
 
 impl Scheduler {
@@ -109,12 +111,13 @@ impl Scheduler {
 
     async fn run_check_loop(self: &Rc<Self>) {
         let (schedule, metrics) = (&self.schedule, &self.shard.metrics);
+        let mut published = Alerts::default();
         loop {
             sleep(pause_between_passes(&self.partitions, self.check_interval())).await;
             self.loader.expire_cached();
             let ids: Vec<_> = schedule.partitions.borrow().keys().copied().collect();
             let (mut segments, mut bytes, mut lag_bytes) = (0, 0, 0);
-            let (mut age_ms_max, mut overdue_ms_max) = (0, 0);
+            let (mut age_ms_max, mut overdue_ms_max, mut alerts) = (0, 0, Alerts::default());
             for id in ids {
                 task::yield_if_needed().await;
                 let Some(partition) = self.partitions.get(id) else {
@@ -126,6 +129,7 @@ impl Scheduler {
                 if partition.state().leads() && self.checkpointer.is_settled() {
                     let policy = Policy::of(&partition.state(), &self.images.current());
                     let age_ms = self.check_backup(&partition, policy).unwrap_or(0);
+                    alerts.check(self, &partition, policy, age_ms);
                     age_ms_max = age_ms.max(age_ms_max);
                     overdue_ms_max =
                         policy.interval_ms.map_or(0, |it| age_ms - it).max(overdue_ms_max);
@@ -143,6 +147,8 @@ impl Scheduler {
             metrics.remote_upload_lag_bytes.set(lag_bytes);
             metrics.backup_age_ms_max.set(age_ms_max as u64);
             metrics.backup_overdue_ms_max.set(overdue_ms_max as u64);
+            alerts.publish(&published, &self.shard.node);
+            published = alerts;
             let leads = |id| self.partitions.get(id).is_some_and(|it| it.state().leads());
             self.findings.publish(leads, &self.shard.node.problems, metrics);
         }
@@ -170,7 +176,7 @@ impl Scheduler {
     }
 
     /// Queues a job if one `is_due` or a collection is, and the partition may have one now.
-    fn request_job(self: &Rc<Self>, partition: &Partition, is_due: bool) {
+    pub fn request_job(self: &Rc<Self>, partition: &Partition, is_due: bool) {
         let mark = Mark::of(partition, &self.images.current());
         let may_run = !self.store.is_on_probation() && partition.is_online();
         let needs_job = self.schedule.update(partition.id, |progress| {
@@ -316,6 +322,11 @@ impl Scheduler {
                 // Uploads go on without the permission to delete.
                 Err(_) => outcome = Outcome::Failed,
             }
+        }
+        // An audit ends with the survey, so the omissions have to be known before that.
+        if self.omissions.review(job).await.is_err() {
+            self.schedule.collect_soon(id);
+            return Outcome::Failed;
         }
         if !self.maintain_backup(job, mark).await {
             outcome = Outcome::Failed;

@@ -13,11 +13,13 @@ use crate::backup::{BackupWriter, Cleanup, Surveyor};
 use crate::catalog::CatalogWriter;
 use crate::changes::Changes;
 use crate::collect::Collector;
+use crate::deletion::FinalUploader;
 use crate::findings::Findings;
 use crate::limits::{MemoryPlan, Throttle};
 use crate::loader::{Caches, Loader};
 use crate::lookup::TimestampSearch;
 use crate::low_space::{LowSpace, ReleaseLocal};
+use crate::omissions::OmissionFinder;
 use crate::peer_copy::RemoteLogCopier;
 use crate::read::RemoteReader;
 use crate::reindex::Reindexer;
@@ -37,6 +39,7 @@ pub struct TieringShard {
     _reader: Rc<RemoteReader>,
     _copier: Rc<RemoteLogCopier>,
     _low_space: Rc<LowSpace>,
+    _final_uploader: Rc<FinalUploader>,
 }
 
 impl TieringShard {
@@ -67,9 +70,16 @@ impl TieringShard {
         replicas.cold_logs.set(Rc::downgrade(&scheduler) as _);
         replicas.cold_reader.set(Rc::downgrade(&reader) as _);
         remote_logs.set(Rc::downgrade(&copier) as _);
+        let final_uploader = FinalUploader::new(&scheduler, &replicas.leadership, peers);
         let catalog =
             CatalogWriter::new(groups, checkpointer, &cluster.metadata_writer, peers, &scheduler);
-        TieringShard { catalog, _reader: reader, _copier: copier, _low_space: low_space }
+        TieringShard {
+            catalog,
+            _reader: reader,
+            _copier: copier,
+            _low_space: low_space,
+            _final_uploader: final_uploader,
+        }
     }
 }
 
@@ -89,7 +99,8 @@ pub(crate) fn scheduler(replicas: &ReplicaShard, client: Option<StoreClient>) ->
         part_bytes: part_bytes, rebuilding: Semaphore::new(1)));
     let loader = Rc::new(part!(Loader: shard, images, partitions, store, reindexer, read_throttle;
         downloads: Window::new(timeout), caches: Caches::new(cache_bytes)));
-    let uploader = Rc::new(part!(Uploader: shard, images, aborts, store, changes, salvage;
+    let uploader =
+        Rc::new(part!(Uploader: shard, images, aborts, store, changes, salvage, schedule;
         window: Window::new(timeout), throttle: Throttle::default(), parts: Semaphore::new(parts),
         part_bytes: part_bytes, failure_log: LogRateLimiter::default()));
     let releaser =
@@ -100,5 +111,6 @@ pub(crate) fn scheduler(replicas: &ReplicaShard, client: Option<StoreClient>) ->
         changes, loader, collector, releaser, schedule, findings, uploader;
         flush_backlog: backlog.clone(), surveyor: part!(Surveyor: reader, collector, schedule),
         backups: part!(BackupWriter: images, flusher, uploader, collector, schedule),
+        omissions: part!(OmissionFinder: salvage, releaser, schedule),
         cleanup: part!(Cleanup: shard, images, collector, schedule)))
 }

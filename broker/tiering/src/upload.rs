@@ -17,7 +17,7 @@ use context::{Images, LogRateLimiter, MemoryShare, ShardContext};
 use local_store::log::AbortedTransaction;
 use metadata::FormatVersion;
 use remote_log::{
-    Aborted, BackupNote, Block, GenerationName, Outcomes, RemoteChange, RemoteSegment,
+    Aborted, BackupNote, Block, GenerationName, Layout, Outcomes, RemoteChange, RemoteSegment,
     SegmentIndex, SegmentName, StoreError, encode_object,
 };
 use replica::{AbortLookup, AbortQuery, Partition, ReadError};
@@ -31,7 +31,9 @@ use crate::backup::Job;
 use crate::changes::Changes;
 use crate::limits::{BLOCK_BYTES, PARTS_MAX, STEADY_PARTS, Throttle};
 use crate::object_writer::ObjectWriter;
+use crate::omissions::Omission;
 use crate::salvage::{Salvage, Salvaged};
+use crate::schedule::Schedule;
 use crate::store::Store;
 use crate::window::Window;
 
@@ -89,6 +91,7 @@ pub(crate) struct Uploader {
     pub store: Rc<Store>,
     pub changes: Rc<Changes>,
     pub salvage: Rc<Salvage>,
+    pub schedule: Rc<Schedule>,
     pub window: Rc<Window>,
     pub throttle: Throttle,
     /// One permit per part in memory.
@@ -154,7 +157,7 @@ impl Uploader {
             upload.write_parts().await?;
             let Some(note) = finish(upload.uploaded).await else { return Ok(None) };
             let index = encode_object(&(&upload.index, note));
-            upload.writer.put_index(&upload.dir, &upload.index, index).await?;
+            upload.write_index(index, Some(generation)).await?;
             upload.report();
             Ok(Some(note))
         };
@@ -233,11 +236,35 @@ impl Upload<'_> {
         Ok(())
     }
 
+    /// Writes the encoded index, and before it the objects that show its lost offsets in a listing.
+    async fn write_index(
+        &self,
+        encoded: Bytes,
+        generation: Option<GenerationName>,
+    ) -> Result<(), StoreError> {
+        let (Uploader { images, store, schedule, .. }, id) = (self.uploader, self.partition.id);
+        let (segment, lost) = (self.index.name, Vec::from_iter(self.index.lost()));
+        if !lost.is_empty()
+            && images.current().format_version() >= FormatVersion::V14
+            && let Some((_, dir)) = store.locate(id)
+        {
+            self.writer.put_empty(&Layout::placeholder(&Layout::lossy(&dir))).await?;
+            for offsets in &lost {
+                self.writer.put_empty(&segment.loss_key(&self.dir, offsets)).await?;
+            }
+        }
+        self.writer.put_index(&self.dir, &self.index, encoded).await?;
+        let omission = |offsets| Omission { generation, segment, offsets, is_repaired: false };
+        let omissions = lost.into_iter().map(omission);
+        schedule.backup(id, segment.leader_epoch, |it| it.omissions.all.extend(omissions));
+        Ok(())
+    }
+
     async fn write_objects(&mut self) -> Result<RemoteSegment, UploadError> {
         self.write_parts().await?;
         let (name, index) = (self.index.name, encode_object(&self.index));
         let index_bytes = u32::try_from(index.len()).unwrap_or(u32::MAX);
-        self.writer.put_index(&self.dir, &self.index, index).await?;
+        self.write_index(index, None).await?;
         let blocks = self.index.blocks.iter();
         let bytes = blocks.clone().fold(0, |sum: u32, block| sum.saturating_add(block.bytes));
         let max_timestamp = blocks.map(|block| block.max_timestamp).fold(-1, i64::max);
@@ -295,10 +322,14 @@ impl Upload<'_> {
         let rate = || uploader.images.settings().remote.copy_bytes_per_second / shard.count as u64;
         uploader.throttle.admit(bytes, rate).await;
         let (writer, key) = (self.writer.clone(), self.index.name.part_key(&self.dir, self.part));
+        let (schedule, id) = (uploader.schedule.clone(), self.partition.id);
+        let (leader_epoch, end) = (self.index.name.leader_epoch, self.offset);
         self.part += 1;
         self.writes.push_back(task::spawn(Class::Background, async move {
             let _held = (permit, memory);
-            writer.put_part(&key, chunks, transfer).await
+            writer.put_part(&key, chunks, transfer).await?;
+            schedule.note_part(id, leader_epoch, end);
+            Ok(())
         }));
         Ok(lost_until)
     }

@@ -179,8 +179,11 @@ impl MarkerWriter {
             let offsets = offsets.map(|(id, marker)| self.write_offsets_marker(id.index, *marker));
             let written = self.transactions.write_markers_at(data, at_ms, WRITE_TIMEOUT);
             let (data, offsets) = join(written, join_all(offsets)).await;
-            let mut data =
-                data.into_iter().map(|it| it.map(drop).map_err(|it| marker_error(&it.error)));
+            let mut data = data.into_iter().map(|it| match it.map_err(|it| it.error) {
+                // The coordinator need not wait for the last uploads of a deleted topic.
+                Ok(_) | Err(AppendError::Deleting) => Ok(()),
+                Err(error) => Err(marker_error(&error)),
+            });
             let mut offsets = offsets.into_iter();
             let results = markers.iter().map(|(id, _)| match is_offsets(id) {
                 true => offsets.next(),

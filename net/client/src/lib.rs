@@ -82,12 +82,12 @@ pub use record::Codec;
 pub use recovery::Recovery;
 pub use remote_store::{
     BackupMode, DeletedBackup, NodeBackups, PartitionBackup, RemoteStore, RestorePoint,
-    RestorePoints, StoredSecrets,
+    RestorePoints, StoredSecrets, TopicDeletion, UploadLoss,
 };
 pub use scanner::{Scanned, ScannedRecord, Scanner};
 pub use security::Security;
 pub use tls::SettingError;
-pub use topics::{NewTopic, Partition, Topic, TopicConfig, TopicDescription};
+pub use topics::{Deleted, NewTopic, Partition, Topic, TopicConfig, TopicDescription};
 pub use transactions::{OpenTransaction, Transaction, TransactionDescription};
 pub use transport::Transport;
 #[doc(hidden)]

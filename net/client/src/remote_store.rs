@@ -9,12 +9,13 @@ use protocol::messages::incremental_alter_configs_request::{
 };
 use protocol::messages::{DescribeConfigsRequest, IncrementalAlterConfigsRequest};
 use protocol::store::{
-    BACKUP, CATALOG, CHECKED_WITHIN, CLEAN, CONFIRM, CREDENTIAL, DELETED, FORCE, KEY_FINGERPRINT,
-    OBJECT, OBJECTS_MAX, OPERATION, PARTITION, POINT, PURGE, RESOURCE_TYPE, SECRETS, STEWARD,
-    TOPIC, USERS, WHOLE,
+    BACKUP, CATALOG, CHECKED_WITHIN, CLEAN, CONFIRM, CREDENTIAL, DELETED, DELETION, FORCE,
+    KEY_FINGERPRINT, OBJECT, OBJECTS_MAX, OPERATION, PARTITION, POINT, PURGE, RESOURCE_TYPE,
+    SECRETS, STEWARD, TOPIC, USERS, WHOLE,
 };
 pub use protocol::store::{
-    BackupMode, DeletedBackup, PartitionBackup, RestorePoint, StoredSecrets,
+    BackupMode, DeletedBackup, PartitionBackup, RestorePoint, StoredSecrets, TopicDeletion,
+    UploadLoss,
 };
 
 use crate::client::{Client, retry};
@@ -145,6 +146,13 @@ impl<'a> RemoteStore<'a> {
             }
         }
         Ok(found)
+    }
+
+    /// The deletions that wait for their last uploads, and those that have ended without them.
+    pub fn deletions(&mut self, node: i32) -> Result<Vec<TopicDeletion>, ClientError> {
+        let entries = self.describe(node, DELETION, None, "deletions")?;
+        let texts = entries.iter().filter(|(key, _)| key == DELETION);
+        Ok(texts.filter_map(|(_, text)| TopicDeletion::parse(text)).collect())
     }
 
     /// Deletes the uploads of the deleted topics of this name. Every node but one rejects it with

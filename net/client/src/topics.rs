@@ -15,6 +15,18 @@ use protocol::{ApiKey, ErrorCode, StrBytes, Uuid};
 use std::collections::{BTreeMap, BTreeSet};
 
 const TIMEOUT_MS: i32 = 30_000;
+
+/// The result of a deletion, which first uploads a topic that is tiered or backed up.
+#[derive(Clone, Debug, Default)]
+#[non_exhaustive]
+pub struct Deleted {
+    /// The topic's id; nil if the broker is too old to report it.
+    pub id: Uuid,
+    /// The last uploads have not ended yet.
+    pub is_uploading: bool,
+    /// What the object store lacks of the topic, as a sentence.
+    pub loss: Option<String>,
+}
 const TOPIC_RESOURCE: i8 = 2;
 /// The config source of a value that is set on the topic itself.
 const SOURCE_TOPIC: i8 = 1;
@@ -94,6 +106,11 @@ impl Client {
     }
 
     pub fn delete_topic(&mut self, topic: &str) -> Result<(), ClientError> {
+        self.delete_topic_with_report(topic).map(drop)
+    }
+
+    /// Like [`Client::delete_topic`], with the outcome of the topic's last uploads.
+    pub fn delete_topic_with_report(&mut self, topic: &str) -> Result<Deleted, ClientError> {
         let request = DeleteTopicsRequest::default().with_timeout_ms(TIMEOUT_MS);
         let connection = self.any()?;
         // From version 6 topics are named one by one, so that an id can stand for a name.
@@ -104,12 +121,15 @@ impl Client {
             false => request.with_topic_names(vec![name(topic)]),
         };
         let response = connection.call(&request)?;
-        response.responses.iter().try_for_each(|deleted| {
+        response.responses.iter().try_fold(Deleted::default(), |_, deleted| {
             let what = || format!("delete topic {topic}");
             // Kafka's message for this case misleadingly mentions a server and a partition.
             let missing = deleted.error_code == ErrorCode::UnknownTopicOrPartition.code();
             let message = deleted.error_message.as_deref().filter(|_| !missing);
-            ClientError::check(what, deleted.error_code, message)
+            ClientError::check(what, deleted.error_code, message)?;
+            let is_uploading = message == Some(protocol::store::STILL_UPLOADING);
+            let loss = message.filter(|it| !is_uploading && !it.is_empty()).map(str::to_owned);
+            Ok(Deleted { id: deleted.topic_id, is_uploading, loss })
         })
     }
 

@@ -5,9 +5,12 @@
 //! request has exactly one resource. With the name [`BACKUP`], it describes the backups of the
 //! partitions that the node leads instead; its keys may then have the prefixes [`CHECKED_WITHIN`] and
 //! [`TOPIC`]. With the name [`SECRETS`], it describes the store's encrypted secrets, and with [`POINT`]
-//! its restore points and deleted topics.
+//! its restore points and deleted topics. The name [`DELETION`] gives the deletions that are
+//! unfinished or have lost something.
 
 use std::fmt;
+
+use crate::Uuid;
 
 /// The config resource type, far from Kafka's own.
 pub const RESOURCE_TYPE: i8 = 79;
@@ -42,6 +45,11 @@ pub const POINT: &str = "point";
 pub const WHOLE: &str = "whole";
 /// An argument with a topic's name, or a [`DeletedBackup`] in a description, where it may repeat.
 pub const DELETED: &str = "deleted";
+/// A resource's name, and the key of each of its [`TopicDeletion`]s.
+pub const DELETION: &str = "deletion";
+/// The message of a successful DeleteTopics result that has not waited for the topic's last uploads.
+/// Any other message of such a result describes a loss.
+pub const STILL_UPLOADING: &str = "its last records are still being uploaded";
 /// A stored SCRAM credential as in RFC 5803, a blank and the user's name; it may repeat.
 pub const CREDENTIAL: &str = "credential";
 /// In a description: the fingerprint of the key with which the node encrypts secrets, if it has one.
@@ -96,9 +104,32 @@ pub struct PartitionBackup {
     pub end: i64,
     /// The age of the oldest record that a restore would lack, or 0; `None` without uploads.
     pub age_ms: Option<i64>,
+    /// Set if the uploads lack offsets before their end.
+    pub loss: Option<UploadLoss>,
+}
+
+/// The offsets that a partition's uploads have left out, or that the store has lost for good.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct UploadLoss {
+    /// Their number.
+    pub offsets: i64,
+    /// The end of the uploads, which continue after them.
+    pub upload_end: i64,
+    /// The offset after the last of them, if the partition may be trimmed.
+    pub trim_offset: Option<i64>,
 }
 
 impl PartitionBackup {
+    /// The offset at which the next upload begins; `None` until the leader has read the store.
+    pub fn upload_end(&self) -> Option<i64> {
+        self.loss.map(|it| it.upload_end).or(self.uploaded_end)
+    }
+
+    /// The number of offsets that a restore would lack; `None` until the leader has read the store.
+    pub fn lacking_offsets(&self) -> Option<i64> {
+        Some(self.end - self.upload_end()? + self.loss.map_or(0, |it| it.offsets))
+    }
+
     /// The inverse of `to_string`. Further fields are ignored.
     pub fn parse(text: &str) -> Option<PartitionBackup> {
         let mut fields = text.split(' ');
@@ -110,15 +141,24 @@ impl PartitionBackup {
         let known = |value: i64| (value >= 0).then_some(value);
         let (uploaded_end, stable_end, end, age_ms) =
             (known(number()?), number()?, number()?, known(number()?));
-        Some(PartitionBackup { topic, index, mode, uploaded_end, stable_end, end, age_ms })
+        let mut loss = || {
+            let (offsets, upload_end) = (number().filter(|it| *it > 0)?, number()?);
+            Some(UploadLoss { offsets, upload_end, trim_offset: known(number()?) })
+        };
+        let loss = loss();
+        Some(PartitionBackup { topic, index, mode, uploaded_end, stable_end, end, age_ms, loss })
     }
 }
 
 impl fmt::Display for PartitionBackup {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let PartitionBackup { topic, index, mode, uploaded_end, stable_end, end, age_ms } = self;
+        let PartitionBackup { topic, index, mode, uploaded_end, stable_end, end, age_ms, loss } =
+            self;
         let (uploaded_end, age_ms) = (uploaded_end.unwrap_or(-1), age_ms.unwrap_or(-1));
-        write!(f, "{topic} {index} {} {uploaded_end} {stable_end} {end} {age_ms}", mode.name())
+        write!(f, "{topic} {index} {} {uploaded_end} {stable_end} {end} {age_ms}", mode.name())?;
+        loss.map_or(Ok(()), |it| {
+            write!(f, " {} {} {}", it.offsets, it.upload_end, it.trim_offset.unwrap_or(-1))
+        })
     }
 }
 
@@ -158,22 +198,65 @@ pub struct DeletedBackup {
     pub deleted_ms: i64,
     /// When its uploads will be deleted, if that is known.
     pub expiry_ms: Option<i64>,
+    /// What its deletion could not upload, as a sentence.
+    pub loss: Option<String>,
 }
 
 impl DeletedBackup {
     /// The inverse of `to_string`. Further fields are ignored.
     pub fn parse(text: &str) -> Option<DeletedBackup> {
+        let (text, loss) = split_loss(text);
         let mut fields = text.split(' ');
         let (topic, deleted_ms) = (fields.next()?.to_owned(), fields.next()?.parse().ok()?);
         let expiry_ms = Some(fields.next()?.parse::<i64>().ok()?).filter(|ms| *ms >= 0);
-        Some(DeletedBackup { topic, deleted_ms, expiry_ms })
+        Some(DeletedBackup { topic, deleted_ms, expiry_ms, loss })
     }
 }
 
 impl fmt::Display for DeletedBackup {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{} {} {}", self.topic, self.deleted_ms, self.expiry_ms.unwrap_or(-1))
+        write!(f, "{} {} {}", self.topic, self.deleted_ms, self.expiry_ms.unwrap_or(-1))?;
+        write_loss(f, self.loss.as_deref())
     }
+}
+
+/// A deletion that waits for its topic's last uploads, or has ended without them.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct TopicDeletion {
+    /// The topic's name.
+    pub topic: String,
+    /// The topic's id.
+    pub id: Uuid,
+    /// What the store lacks, as a sentence; `None` while the deletion waits.
+    pub loss: Option<String>,
+}
+
+impl TopicDeletion {
+    /// The inverse of `to_string`. Further fields are ignored.
+    pub fn parse(text: &str) -> Option<TopicDeletion> {
+        let (text, loss) = split_loss(text);
+        let mut fields = text.split(' ');
+        let (topic, id) = (fields.next()?.to_owned(), fields.next()?.parse().ok()?);
+        Some(TopicDeletion { topic, id, loss })
+    }
+}
+
+impl fmt::Display for TopicDeletion {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{} {}", self.topic, self.id)?;
+        write_loss(f, self.loss.as_deref())
+    }
+}
+
+/// Precedes a sentence that ends a description.
+const LOSS_PREFIX: &str = " loss=";
+
+fn split_loss(text: &str) -> (&str, Option<String>) {
+    text.split_once(LOSS_PREFIX).map_or((text, None), |(text, loss)| (text, Some(loss.to_owned())))
+}
+
+fn write_loss(f: &mut fmt::Formatter<'_>, loss: Option<&str>) -> fmt::Result {
+    loss.map_or(Ok(()), |loss| write!(f, "{LOSS_PREFIX}{loss}"))
 }
 
 /// What the store has of the cluster's credentials and secret configs, according to one node.
@@ -224,9 +307,21 @@ mod tests {
         let point = RestorePoint { time_ms: 5, is_requested: true, is_complete: false };
         assert_eq!(point.to_string(), "5 true false");
         assert_eq!(RestorePoint::parse("5 true false later"), Some(point));
-        let deleted = DeletedBackup { topic: "t".to_owned(), deleted_ms: 1, expiry_ms: Some(2) };
+        let deleted =
+            DeletedBackup { topic: "t".to_owned(), deleted_ms: 1, expiry_ms: Some(2), loss: None };
         assert_eq!(deleted.to_string(), "t 1 2");
         assert_eq!(DeletedBackup::parse("t 1 2 later"), Some(deleted));
+    }
+
+    #[test]
+    fn losses_keep_their_text() {
+        let text = "t 1 2 loss=5 offset(s) were not uploaded";
+        assert_eq!(DeletedBackup::parse(text).unwrap().to_string(), text);
+        let text = "t 00000000-0000-0000-0000-000000000001 loss=a b";
+        assert_eq!(TopicDeletion::parse(text).unwrap().to_string(), text);
+        let text = "t 1 tiered 2 9 9 -1 3 8 5";
+        let backup = PartitionBackup::parse(text).unwrap();
+        assert_eq!((backup.to_string().as_str(), backup.lacking_offsets()), (text, Some(4)));
     }
 
     #[test]

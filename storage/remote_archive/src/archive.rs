@@ -244,6 +244,18 @@ impl Archive {
         }
     }
 
+    /// For each topic that was deleted before its last uploads were complete, a sentence on the loss.
+    pub fn deletion_losses(&self) -> Result<BTreeMap<TopicId, String>, ArchiveError> {
+        let key = Layout(&self.directory).deletion_losses();
+        match decode(&key, self.store.get(&key, None), |bytes| decode_object(&bytes)) {
+            Err(ArchiveError::Store { source: StoreError::NotFound, .. }) => Ok(BTreeMap::new()),
+            Err(error) => {
+                self.skip("the losses of deletions".to_owned(), error).map(|()| BTreeMap::new())
+            }
+            read => read,
+        }
+    }
+
     /// The newest manifest, or else one with only the groups of the catalogs.
     pub(crate) fn newest_groups(&self) -> Result<Cow<'_, Manifest>, ArchiveError> {
         if let Some(newest) = &self.manifests.newest {

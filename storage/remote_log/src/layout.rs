@@ -4,6 +4,7 @@
 //! a client chose.
 
 use std::fmt::Write;
+use std::ops::Range;
 
 use crate::segment::SegmentName;
 
@@ -18,6 +19,9 @@ const MARKER_SUFFIX: &str = ".kept";
 
 /// Stands for all unlisted segments of a partition in the name of a marker.
 const UNLISTED: &str = "unlisted";
+
+/// The entry of a partition's directory that shows that an upload has ever left records out.
+const LOSSY: &str = "lossy";
 
 /// The directory of a cluster in the bucket.
 #[derive(Clone, Copy, Debug)]
@@ -63,6 +67,17 @@ impl Layout<'_> {
         Layout::kept_by(entry) == Some(UNLISTED)
     }
 
+    /// The directory that exists if some upload of the partition may have a
+    /// [`SegmentName::loss_key`]. It spares other partitions a listing of all their objects.
+    pub fn lossy(partition: &str) -> String {
+        format!("{partition}/{LOSSY}")
+    }
+
+    /// Whether an entry of a partition's directory is [`Layout::lossy`].
+    pub fn is_lossy(entry: &str) -> bool {
+        entry == LOSSY
+    }
+
     /// The empty object that makes a directory exist.
     pub fn placeholder(dir: &str) -> String {
         format!("{dir}/exists")
@@ -76,6 +91,11 @@ impl Layout<'_> {
     /// The key of the [`ClusterCatalog`](crate::ClusterCatalog).
     pub fn cluster_catalog(self) -> String {
         format!("{}/catalog/cluster", self.0)
+    }
+
+    /// The key of the list of deleted topics whose uploads are incomplete: each id, with a sentence.
+    pub fn deletion_losses(self) -> String {
+        format!("{}/catalog/deletions", self.0)
     }
 
     /// The directory with one [`GroupCatalog`](crate::GroupCatalog) per partition of
@@ -138,6 +158,17 @@ impl SegmentName {
     /// The key of its index.
     pub fn index_key(&self, partition: &str) -> String {
         format!("{partition}/{self}/index")
+    }
+
+    /// The key of an empty object that shows in a listing that its index has these offsets as lost.
+    pub fn loss_key(&self, partition: &str, offsets: &Range<i64>) -> String {
+        format!("{partition}/{self}/lost-{}-{}", offsets.start, offsets.end)
+    }
+
+    /// The offsets in the last component of a [`SegmentName::loss_key`].
+    pub fn parse_loss(object: &str) -> Option<Range<i64>> {
+        let (start, end) = object.strip_prefix("lost-")?.split_once('-')?;
+        Some(start.parse().ok()?..end.parse().ok()?)
     }
 
     /// The key of one of its parts.

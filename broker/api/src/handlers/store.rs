@@ -6,7 +6,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use context::Sharded;
-use protocol::ErrorCode;
+use metadata::{Image, TopicId};
 use protocol::messages::describe_configs_request::DescribeConfigsResource;
 use protocol::messages::describe_configs_response::{
     DescribeConfigsResourceResult, DescribeConfigsResult,
@@ -15,11 +15,12 @@ use protocol::messages::incremental_alter_configs_request::AlterConfigsResource;
 use protocol::messages::incremental_alter_configs_response::AlterConfigsResourceResponse;
 use protocol::messages::{DescribeConfigsResponse, IncrementalAlterConfigsResponse};
 use protocol::store::{
-    BACKUP, BackupMode, CATALOG, CHECKED_WITHIN, CLEAN, CONFIRM, CREDENTIAL, DELETED,
+    BACKUP, BackupMode, CATALOG, CHECKED_WITHIN, CLEAN, CONFIRM, CREDENTIAL, DELETED, DELETION,
     DeletedBackup, FORCE, KEY_FINGERPRINT, OBJECT, OBJECTS_MAX, OPERATION, PARTITION, POINT, PURGE,
-    PartitionBackup, RESOURCE_TYPE, RestorePoint, SECRETS, STEWARD, StoredSecrets, TOPIC, USERS,
-    WHOLE,
+    PartitionBackup, RESOURCE_TYPE, RestorePoint, SECRETS, STEWARD, StoredSecrets, TOPIC,
+    TopicDeletion, USERS, UploadLoss, WHOLE,
 };
+use protocol::{ErrorCode, Uuid};
 use security::Operation;
 use tiering::{
     AuditRequest, BackupStatus, CatalogWriter, CustodyError, Destination, ManifestDemand,
@@ -61,6 +62,9 @@ pub async fn describe(
     requested: &DescribeConfigsResource,
 ) -> DescribeConfigsResponse {
     let found: Outcome<_> = match ctx.cluster(Operation::DescribeConfigs) {
+        Ok(cluster) if requested.resource_name.as_str() == DELETION => {
+            Ok(deletions(&cluster.image()))
+        }
         Ok(cluster) => entries(&cluster.shard().router().service(), requested).await,
         Err(denied) => Err(denied.into()),
     };
@@ -99,14 +103,26 @@ async fn entries(
     }
 }
 
+fn deletions(image: &Image) -> Vec<(&'static str, String)> {
+    let entry = |id: TopicId, name: &str, loss: Option<String>| {
+        let deletion = TopicDeletion { topic: name.to_owned(), id: Uuid::from_bytes(id.0), loss };
+        (DELETION, deletion.to_string())
+    };
+    let waiting = image.deleting_topics().take(OBJECTS_MAX).map(|it| entry(it.id, &it.name, None));
+    let losses = image.deletion_losses.iter();
+    waiting
+        .chain(losses.map(|it| entry(it.topic, &it.name, Some(it.description.clone()))))
+        .collect()
+}
+
 fn points(stored: StoredPoints) -> Vec<(&'static str, String)> {
     let points = stored.names.iter().rev().take(OBJECTS_MAX).rev().map(|name| {
         let (time_ms, is_complete) = (name.time_ms, Some(*name) <= stored.complete);
         (POINT, RestorePoint { time_ms, is_requested: name.is_requested, is_complete }.to_string())
     });
-    let deleted = stored.deleted.into_iter().map(|(topic, deleted_ms)| {
+    let deleted = stored.deleted.into_iter().map(|(topic, deleted_ms, loss)| {
         let expiry_ms = deleted_ms.checked_add(stored.retention_ms);
-        (DELETED, DeletedBackup { topic, deleted_ms, expiry_ms }.to_string())
+        (DELETED, DeletedBackup { topic, deleted_ms, expiry_ms, loss }.to_string())
     });
     points.chain(deleted).collect()
 }
@@ -127,15 +143,21 @@ async fn backups(
     catalog: &Rc<CatalogWriter>,
     audit: Option<AuditRequest>,
 ) -> Vec<(&'static str, String)> {
-    let partition = |status| {
-        let BackupStatus { topic, index, destination, uploaded_end, stable_end, end, age_ms } =
-            status;
+    let partition = |status: BackupStatus| {
+        let uploaded_end = status.lost.first().map(|it| it.start).or(status.upload_end);
+        let loss = status.upload_end.zip(status.lost.last()).map(|(upload_end, last)| UploadLoss {
+            offsets: status.lost_offsets(),
+            upload_end,
+            trim_offset: status.may_trim.then_some(last.end),
+        });
+        let BackupStatus { topic, index, destination, stable_end, end, age_ms, .. } = status;
         let mode = match destination {
             Destination::None => BackupMode::None,
             Destination::Tier => BackupMode::Tiered,
             Destination::Backup => BackupMode::Backup,
         };
-        let backup = PartitionBackup { topic, index, mode, uploaded_end, stable_end, end, age_ms };
+        let backup =
+            PartitionBackup { topic, index, mode, uploaded_end, stable_end, end, age_ms, loss };
         (PARTITION, backup.to_string())
     };
     let key = catalog.key_fingerprint().map(|it| (KEY_FINGERPRINT, it));

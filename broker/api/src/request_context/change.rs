@@ -5,7 +5,7 @@ use cluster::{Change, ChangeError};
 use context::excerpt;
 use metadata::{
     AccessEntry, ConfigChange, ConfigResource, FormatVersion, Image, MetadataRecord, OriginRecord,
-    TopicId,
+    RemoteRecord, TopicId,
 };
 use protocol::ApiKey;
 use runtime::task::yield_if_slice_used;
@@ -127,7 +127,8 @@ fn mutations(image: &Image, record: &MetadataRecord) -> usize {
     match record {
         MetadataRecord::CreateTopic { partitions, .. }
         | MetadataRecord::AddPartitions { partitions, .. } => partitions.len(),
-        MetadataRecord::DeleteTopic { topic } => {
+        MetadataRecord::DeleteTopic { topic }
+        | MetadataRecord::Remote(RemoteRecord::BeginDeletion(topic)) => {
             image.topic_by_id(*topic).map_or(0, |topic| topic.partitions.len())
         }
         MetadataRecord::RegisterNode { .. }
@@ -189,7 +190,10 @@ fn describe(image: &Image, record: &MetadataRecord) -> Option<String> {
         MetadataRecord::Origin(OriginRecord::Demote { topic, .. }) => {
             format!("made topic {} read-only", name(topic))
         }
-        MetadataRecord::DeleteTopic { topic } => format!("deleted topic {}", name(topic)),
+        MetadataRecord::DeleteTopic { topic }
+        | MetadataRecord::Remote(RemoteRecord::BeginDeletion(topic)) => {
+            format!("deleted topic {}", name(topic))
+        }
         MetadataRecord::BeginReassignment { topic, index, .. } => {
             format!("started reassigning partition {}-{index}", name(topic))
         }

@@ -98,7 +98,8 @@ impl MetadataView<'_> {
         name: &str,
     ) -> Result<AuthorizedTopic<'_>, TopicError> {
         self.authorize_topic(operation, name, ()).map_err(|_| TopicError::Denied)?;
-        Ok(self.wrap(self.image.topic(name).ok_or(TopicError::UnknownName)?))
+        let topic = self.image.topic(name).filter(|it| it.is_visible());
+        Ok(self.wrap(topic.ok_or(TopicError::UnknownName)?))
     }
 
     /// The topic with this id. Ids are not secret, so an unknown one is reported to anyone.
@@ -108,7 +109,7 @@ impl MetadataView<'_> {
         id: Uuid,
     ) -> Result<AuthorizedTopic<'_>, TopicError> {
         let topic = self.image.topic_by_id(TopicId(id.into_bytes()));
-        let topic = topic.ok_or(TopicError::UnknownId)?;
+        let topic = topic.filter(|it| it.is_visible()).ok_or(TopicError::UnknownId)?;
         self.authorize_topic(operation, &topic.name, ()).map_err(|_| TopicError::Denied)?;
         Ok(self.wrap(topic))
     }
@@ -127,7 +128,7 @@ impl MetadataView<'_> {
     /// The first `count` topics that the client may describe, by name, from `first` on.
     pub async fn visible_topics(&self, first: &str, count: usize) -> Vec<AuthorizedTopic<'_>> {
         let mut visible = Vec::new();
-        for topic in self.image.topics_from(first) {
+        for topic in self.image.topics_from(first).filter(|it| it.is_visible()) {
             if visible.len() == count {
                 break;
             }

@@ -10,6 +10,7 @@
 mod authorized;
 mod change;
 mod cluster;
+mod deletions;
 mod group;
 mod link_source;
 mod login_expiry;

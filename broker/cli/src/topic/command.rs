@@ -48,8 +48,11 @@ fn run(command: Command<'_>) -> Result<(String, Value)> {
             bail!("{topic} holds the committed offsets of all groups; delete groups instead")
         }
         Command::Delete { topic, connect } => {
-            connect.client()?.delete_topic(&topic)?;
-            Ok((format!("deleted topic {topic}"), json!({"deleted": topic})))
+            let mut report = json!({"deleted": topic});
+            if let Some(loss) = crate::deletions::delete_topic(&mut connect.client()?, &topic)? {
+                report["loss"] = loss.into();
+            }
+            Ok((format!("deleted topic {topic}"), report))
         }
         Command::PreviewDelete { topic, connect } => {
             connect.client()?.describe_topic(&topic)?;

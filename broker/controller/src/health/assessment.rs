@@ -146,6 +146,7 @@ fn with_step(problem: Finding) -> Finding {
         "store-failing" => Step::wait_after("make the object store available again"),
         "store-not-configured" => Step::wait_after("restart the node with an object store"),
         "missing-objects" => Step::wait_after("put the missing objects back"),
+        "incomplete-uploads" => Step::wait_after("put an intact copy of the segment back"),
         "unknown-objects" => Step::new(
             "restore the unknown records that you need before you clean the store; list them with",
             "store clean --dry-run",

@@ -22,6 +22,7 @@ pub(super) fn history() -> Vec<(MetadataRecord, Vec<u8>)> {
     history.extend(maintenance().into_iter().map(owned));
     history.extend(super::link_history::link_history());
     history.extend(unclean_elections().into_iter().map(owned));
+    history.extend(deletion_after_uploads().into_iter().map(owned));
     history
 }
 
@@ -185,6 +186,19 @@ fn unclean_elections() -> Vec<Golden> {
         begin(),
         (CancelReassignment { topic, index: 0 }, b"\x01\x01\x10TTTTTTTTTTTTTTTT\x00"),
         begin(),
+        delete_topic(),
+    ]
+}
+
+#[rustfmt::skip]
+fn deletion_after_uploads() -> Vec<Golden> {
+    let loss = DeletionLoss { topic: TOPIC, name: "t".into(), description: "d".into() };
+    vec![
+        (FinalizeFormat { version: FormatVersion::V14 }, b"\x0e\x01\x13\x0e"),
+        create_topic(),
+        (Remote(RemoteRecord::BeginDeletion(TOPIC)), b"\x0e\x01\x1b\x02TTTTTTTTTTTTTTTT"),
+        (Remote(RemoteRecord::AbortTransactions(TOPIC)), b"\x0e\x01\x1b\x03TTTTTTTTTTTTTTTT"),
+        (Remote(RemoteRecord::DeletionLoss(loss)), b"\x0e\x01\x1b\x04TTTTTTTTTTTTTTTT\x01t\x01d"),
         delete_topic(),
     ]
 }

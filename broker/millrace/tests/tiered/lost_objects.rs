@@ -95,9 +95,15 @@ fn a_lost_part_without_a_local_copy_is_reported_until_it_is_back() {
     wait_until_cold(&mut node.connect(), 10);
     let part = logs(&site.path("bucket")).remove(0);
     fs::rename(&part, site.path("part")).unwrap();
-    assert_eq!(status(&node, "t")["lacking_offsets"], 20);
+    let name = part.parent().unwrap().file_name().unwrap().to_str().unwrap();
+    let segment_end: i64 = name.split('-').nth(1).unwrap().parse().unwrap();
+    assert_eq!(status(&node, "t")["lacking_offsets"], segment_end);
     wait_for_problem(&node, "missing-objects");
-    assert!(!millrace(&node, &["backup", "now", "--timeout", "2s"]).0);
+    let (is_ok, output) = millrace(&node, &["backup", "now"]);
+    assert!(
+        !is_ok && output.contains(&format!("lacks {segment_end} offset(s) of t-0")),
+        "{output}"
+    );
     fs::rename(site.path("part"), &part).unwrap();
     assert_eq!(status(&node, "t")["lacking_offsets"], 0);
 }

@@ -2,9 +2,11 @@
 
 mod backup;
 mod bad_items;
+mod deletion;
 mod lifecycle;
 mod lost_objects;
 mod manifests;
+mod omissions;
 mod ownership;
 mod point_in_time;
 mod remains;

@@ -71,6 +71,9 @@ pub enum AppendError {
     /// The topic is a copy that has not been promoted.
     #[error("the topic is a read-only copy until its import finishes or its link promotes it")]
     ReadOnly,
+    /// The topic is being deleted. A marker gets this only if no transaction is open.
+    #[error("the topic is being deleted")]
+    Deleting,
     /// The shard no longer accepts anything.
     #[error("the node is stopping")]
     Stopping,
@@ -143,6 +146,7 @@ pub(crate) fn will_be_retried(error: &AppendError) -> bool {
         | AppendError::InvalidRecord { .. }
         | AppendError::ConditionFailed { .. }
         | AppendError::ReadOnly
+        | AppendError::Deleting
         | AppendError::TimedOut
         | AppendError::Stopping => false,
     }

@@ -318,7 +318,13 @@ impl Appender {
             return Err(AppendError::DiskFull);
         }
         let config = partition.state.borrow().config().clone();
-        if config.read_only {
+        if config.deletion.is_some() {
+            // The last uploads must reach a log end that no longer moves.
+            let state = partition.state.borrow();
+            if !is_marker || state.last_stable_offset() == state.log_end_offset() {
+                return Err(AppendError::Deleting);
+            }
+        } else if config.read_only {
             return Err(AppendError::ReadOnly);
         }
         let all = is_marker || matches!(origin, Origin::Client { all: true, .. });

@@ -148,6 +148,9 @@ impl MirroredAppender {
         if !partition.state.borrow().accepts_batches() {
             return Err(AppendError::NotLeader.into());
         }
+        if partition.state.borrow().config().deletion.is_some() {
+            return Err(AppendError::Deleting.into());
+        }
         if !partition.state.borrow().config().read_only {
             return Err(MirroredAppendError::Writable);
         }

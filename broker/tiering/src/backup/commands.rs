@@ -10,31 +10,12 @@ use context::Sharded;
 use futures_util::future::join_all;
 use metadata::PartitionId;
 use runtime::task::yield_if_needed;
-use runtime::time::{Instant, wall_clock_ms};
+use runtime::time::Instant;
 
-use super::policy::{Destination, Policy};
+use super::policy::Destination;
+use super::status::BackupStatus;
 use crate::catalog::{CatalogWriter, CustodyError};
-use crate::schedule::Mark;
 use crate::scheduler::Scheduler;
-
-/// What a restore would get of a partition.
-#[derive(Clone, Debug)]
-pub struct BackupStatus {
-    /// The topic's name.
-    pub topic: String,
-    /// The partition's index.
-    pub index: i32,
-    /// Where its records are uploaded.
-    pub destination: Destination,
-    /// The first offset that a restore would lack; `None` until the leader has read the store.
-    pub uploaded_end: Option<i64>,
-    /// The last stable offset.
-    pub stable_end: i64,
-    /// The high watermark.
-    pub end: i64,
-    /// The age of the oldest record that a restore would lack, or 0; `None` if that is unknown.
-    pub age_ms: Option<i64>,
-}
 
 /// Asks for statuses that rest on a recent audit of the store. A partition without one begins one, and
 /// has no uploaded end until then.
@@ -71,22 +52,9 @@ async fn statuses(
         else {
             continue;
         };
-        let (policy, mark) = (Policy::of(&state, &image), Mark::of(&partition, &image));
-        let (uploaded_end, age_ms) = match policy.destination {
-            // A topic whose uploads are stopped still has its remote segments.
-            Destination::None => (state.cold_end().max(Some(state.earliest_offset())), None),
-            Destination::Tier | Destination::Backup => {
-                let observed = scheduler.schedule.backup(id, state.leader_epoch(), |it| {
-                    let age_ms = it.observe(&state, policy, mark, wall_clock_ms());
-                    it.uploaded_end(&state, policy, mark).map(|end| (end, age_ms))
-                });
-                observed.flatten().unzip()
-            }
-        };
-        // Not part of the progress, where it would make an upload due that cannot succeed.
-        let lost = scheduler.findings.first_missing(id, state.earliest_offset());
+        let mut status = BackupStatus::of(scheduler, &partition, &topic.name);
         let may_have_uploads = state.cold_end().is_some()
-            || policy.destination == Destination::Backup
+            || status.destination == Destination::Backup
                 && state.earliest_offset() < state.high_watermark();
         let is_selected =
             |it: &&AuditRequest| it.topics.is_empty() || it.topics.contains(&*topic.name);
@@ -96,20 +64,10 @@ async fn statuses(
                 scheduler.schedule.backup(id, epoch, |it| it.audits.require(audit.age_max, now))
                     != Some(true)
             });
-        let (uploaded_end, age_ms) = match lost {
-            _ if awaits_audit => (None, None),
-            Some(_) => (lost, None),
-            None => (uploaded_end, age_ms),
-        };
-        statuses.push(BackupStatus {
-            topic: topic.name.to_string(),
-            index: id.index,
-            destination: policy.destination,
-            uploaded_end,
-            stable_end: state.last_stable_offset(),
-            end: state.high_watermark(),
-            age_ms,
-        });
+        if awaits_audit {
+            (status.upload_end, status.age_ms, status.lost) = (None, None, Vec::new());
+        }
+        statuses.push(status);
     }
     statuses
 }

@@ -21,21 +21,26 @@
 //! | `progress.rs` | all that a leader remembers between its checks |
 //! | `survey.rs` | reads them from the store, and compares them with the log |
 //! | `writer.rs`, `cleanup.rs` | upload segments; delete expired and replaced ones |
+//! | `status.rs`, `alerts.rs` | what a restore would lack of a partition; reports that to health |
 //! | `commands.rs` | `millrace backup` |
 
+mod alerts;
 mod cleanup;
 mod commands;
 mod coverage;
 mod generations;
 mod policy;
 mod progress;
+mod status;
 mod survey;
 mod writer;
 
+pub(crate) use alerts::Alerts;
 pub(crate) use cleanup::Cleanup;
-pub use commands::{AuditRequest, BackupStatus, backup_statuses, request_uploads};
+pub use commands::{AuditRequest, backup_statuses, request_uploads};
 pub use policy::Destination;
 pub(crate) use policy::Policy;
 pub(crate) use progress::{BackupProgress, Job};
+pub use status::BackupStatus;
 pub(crate) use survey::Surveyor;
 pub(crate) use writer::BackupWriter;

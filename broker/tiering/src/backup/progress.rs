@@ -12,6 +12,8 @@ use super::generations::Generation;
 use super::policy::{Destination, Policy};
 use crate::audit::Audits;
 use crate::bucket::Bucket;
+use crate::deletion::LastUploads;
+use crate::omissions::{Omission, Omissions};
 use crate::schedule::Mark;
 use crate::state::RemoteState;
 
@@ -37,6 +39,9 @@ pub(crate) struct BackupProgress {
     pub leader_epoch: i32,
     pub coverage: Coverage,
     pub audits: Audits,
+    pub omissions: Omissions,
+    /// Set once the steward has asked for the last uploads of a topic that is being deleted.
+    pub last_uploads: Option<LastUploads>,
     /// Uploads are due until they reach this offset.
     pub wanted_end: i64,
     /// The generations without a marker in the last listing, until they are surveyed.
@@ -62,6 +67,8 @@ impl BackupProgress {
             leader_epoch,
             coverage: Coverage::new(now_ms),
             audits: Audits::default(),
+            omissions: Omissions::default(),
+            last_uploads: None,
             wanted_end: 0,
             listed: None,
             number_max: 0,
@@ -95,11 +102,26 @@ impl BackupProgress {
         self.generations.iter().rfind(is_taken).filter(|it| it.is_usable())
     }
 
-    /// The generation to extend in a log that starts at `start`.
+    /// The omissions of the uploads that a restore would read.
+    pub fn restored_omissions(&self, state: &PartitionState, policy: Policy) -> Vec<Omission> {
+        let is_read = |it: &&Omission| match (it.generation, policy.destination) {
+            (None, Destination::Tier) => state.remote().is_some_and(|log| log.contains(it.segment)),
+            (Some(name), Destination::Backup) => self.usable().is_some_and(|it| it.name == name),
+            _ => false,
+        };
+        let unexpired =
+            self.omissions.all.iter().filter(|it| it.offsets.end > state.earliest_offset());
+        unexpired.filter(is_read).cloned().collect()
+    }
+
+    /// The generation to extend in a log that starts at `start`. One that lacks repaired records is
+    /// replaced instead.
     pub fn current(&self, start: i64) -> Option<&Generation> {
         self.generations.last().filter(|it| {
             let is_own = self.begun.is_some_and(|begun| begun.name == it.name);
+            let is_repaired = |gap: &Omission| gap.is_repaired && gap.generation == Some(it.name);
             (it.is_usable() || is_own && !it.has_holes)
+                && !self.omissions.all.iter().any(is_repaired)
                 && self.outrun != Some(it.name)
                 && it.end().is_none_or(|end| end >= start)
         })

@@ -51,8 +51,8 @@ pub struct StoredPoints {
     pub names: Vec<ManifestName>,
     /// The newest one whose records are all uploaded.
     pub complete: Option<ManifestName>,
-    /// The name of each deleted topic that has uploads, and the time of its deletion.
-    pub deleted: Vec<(String, i64)>,
+    /// The name of each deleted topic that has uploads, the time of its deletion, and what that lost.
+    pub deleted: Vec<(String, i64, Option<String>)>,
     /// How long those uploads stay.
     pub retention_ms: i64,
 }
@@ -70,10 +70,13 @@ pub async fn restore_points(shard: &Rc<CatalogWriter>) -> Result<StoredPoints, C
         let newest = timeout(READ_TIMEOUT, topics.manifests.newest(&bucket)).await;
         let newest = newest.map_err(|_| StoreError::Failed("a read timed out".to_owned()))??;
         let deleted = topics.restorable(&bucket).await?.into_values();
+        let losses = super::contents::deletion_losses(&there.writer.latest());
         Ok(StoredPoints {
             names: newest.listing.names().to_vec(),
             complete: newest.complete(&bucket).await?,
-            deleted: deleted.map(|it| (it.topic.name, it.deleted_ms)).collect(),
+            deleted: deleted
+                .map(|it| (it.topic.name, it.deleted_ms, losses.get(&it.topic.id).cloned()))
+                .collect(),
             retention_ms: topics.retention_ms(),
         })
     };

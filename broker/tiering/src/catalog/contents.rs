@@ -52,6 +52,11 @@ pub(crate) async fn topics(image: &Image) -> TopicCatalog {
     }
 }
 
+/// The description of each deletion's loss, by topic.
+pub(crate) fn deletion_losses(image: &Image) -> BTreeMap<remote_log::TopicId, String> {
+    image.deletion_losses.iter().map(|it| (it.topic.0, it.description.clone())).collect()
+}
+
 /// The offsets of a partition that this shard leads.
 pub(crate) fn partition(
     image: &Image,

@@ -110,11 +110,7 @@ impl ManifestWriter {
 /// Returns whether every uploaded partition has reported.
 fn add_reports(manifest: &mut Manifest, image: &Image, reports: Reports) -> bool {
     for topic in image.topics().filter(|topic| !topic.internal) {
-        let tiering = topic.config.tiering;
-        let is_uploaded = match tiering.is_enabled {
-            true => !tiering.is_copy_disabled,
-            false => tiering.backup_interval_ms.is_some(),
-        };
+        let is_uploaded = topic.config.tiering.is_uploaded();
         let silent = ManifestPartition { is_uploaded, ..ManifestPartition::default() };
         let entry = |index| {
             let report = reports.partitions.get(&PartitionId { topic: topic.id, index });

@@ -24,5 +24,6 @@ pub use commands::{
 pub use error::CustodyError;
 pub use manifest_writer::ManifestDemand;
 pub use settings::{SecretsState, secrets_key};
+pub(crate) use steward::Steward;
 pub(crate) use stored_manifests::newest_manifest;
 pub use writer::CatalogWriter;

@@ -8,6 +8,7 @@
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -16,7 +17,7 @@ use context::{ImageSubscriber, Images, Router, ShardContext, Sharded, part};
 use futures_util::future::{LocalBoxFuture, join, join_all};
 use groups::{GroupShard, OFFSETS_TOPIC};
 use metadata::{FormatVersion, ImageDelta, METADATA_SHARD, MetadataRecord, RemoteRecord};
-use remote_log::{GroupCatalog, Layout, encode_object};
+use remote_log::{GroupCatalog, Layout, Manifest, encode_object};
 use replica::{Checkpointer, Partitions};
 use runtime::sync::Semaphore;
 use runtime::task::{self, Class};
@@ -33,6 +34,7 @@ use super::settings::SettingsCatalog;
 use super::steward::Steward;
 use crate::bucket::Bucket;
 use crate::collect::Collector;
+use crate::deletion::Deleter;
 use crate::schedule::Schedule;
 use crate::scheduler::Scheduler;
 use crate::store::Store;
@@ -74,6 +76,7 @@ pub struct CatalogWriter {
     pub(super) topics: Rc<DeletedTopics>,
     pub(super) custody: Custody,
     manifests: ManifestWriter,
+    deleter: Deleter,
 }
 
 /// An object whose content has changed.
@@ -110,6 +113,7 @@ impl CatalogWriter {
             one_at_a_time: Semaphore::new(1), announced: Cell::default());
         shard.router.register(CatalogWriter {
             manifests,
+            deleter: part!(Deleter: images, peers, steward),
             groups: groups.clone(),
             shard: shard.clone(),
             images: images.clone(),
@@ -133,6 +137,10 @@ impl CatalogWriter {
 
     /// Starts the background tasks. The shard is on probation until its node is admitted.
     pub fn start(self: &Rc<Self>) {
+        if self.shard.id == METADATA_SHARD {
+            // Also without a store, where the deletions would otherwise never end.
+            self.spawn(Class::Background, |it| async move { it.deleter.run_loop(&it).await });
+        }
         if self.store.client.is_some() {
             self.store.begin_probation();
             self.spawn(Class::Background, CatalogWriter::run_write_loop);
@@ -195,6 +203,13 @@ impl CatalogWriter {
             return Err(CustodyError::NotSteward);
         }
         self.write_manifest(&bucket, demand).await.map(drop)
+    }
+
+    /// Writes the catalogs and a manifest with all groups, as the steward, and returns that manifest.
+    pub(crate) async fn write_checked_manifest(&self) -> Result<Arc<Manifest>, CustodyError> {
+        self.write_now(Some(ManifestDemand::Checked)).await?;
+        let bucket = self.bucket().ok_or(CustodyError::Unused)?;
+        Ok(self.topics.manifests.newest(&bucket).await?.manifest)
     }
 
     /// Writes what has changed since the last round, and renews the claim; part of a graceful shutdown.
@@ -344,6 +359,10 @@ impl CatalogWriter {
                         false => encode_object(&topics),
                     }
                 });
+                let losses = contents::deletion_losses(&self.writer.latest());
+                if !losses.is_empty() {
+                    offer(layout.deletion_losses(), &mut |_| encode_object(&losses));
+                }
                 if has_settings {
                     let mut settings = self.settings.of(&self.writer.latest()).await;
                     offer(layout.cluster_catalog(), &mut |now_ms| {
@@ -431,6 +450,10 @@ impl ImageSubscriber for CatalogWriter {
         for topic in delta.deleted_topics() {
             let entry = self.bucket().map(|_| contents::topic(delta.before, topic));
             self.topics.note_deletion(topic.id, entry);
+            if let Some(loss) = self.images.current().deletion_loss(topic.id) {
+                let (topic, loss) = (&loss.name, &loss.description);
+                tracing::warn!(topic, loss, "deleted a topic that cannot be restored in full");
+            }
         }
         let image = self.images.current();
         if image.remote_directory.is_some()

@@ -125,8 +125,10 @@ pub fn create(call: &Call<'_>) -> Result<Value> {
 }
 
 pub fn delete(call: &Call<'_>) -> Result<Value> {
-    call.client()?.delete_topic(call.name())?;
-    Ok(json!({}))
+    let deleted = call.client()?.delete_topic_with_report(call.name())?;
+    let loss = deleted.loss.map(|loss| format!("It cannot be restored in full: {loss}."));
+    let pending = deleted.is_uploading.then(|| "Its last records are still being uploaded.".into());
+    Ok(json!({"note": loss.or(pending)}))
 }
 
 pub fn add_partitions(call: &Call<'_>) -> Result<Value> {

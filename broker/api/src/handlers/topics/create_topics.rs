@@ -30,6 +30,8 @@ use crate::request_context::{Operation, RequestContext, Resource};
 const CLUSTER_METADATA: &str = "__cluster_metadata";
 /// First version whose response describes the new topics.
 const CONFIGS_FROM: i16 = 5;
+/// First version whose clients repeat a creation after THROTTLING_QUOTA_EXCEEDED.
+const THROTTLING_FROM: i16 = 6;
 
 /// Handles a CreateTopics request.
 pub async fn handle(ctx: RequestContext, mut request: CreateTopicsRequest) -> CreateTopicsResponse {
@@ -47,6 +49,8 @@ pub async fn handle(ctx: RequestContext, mut request: CreateTopicsRequest) -> Cr
     }
     let mut failed: Vec<(TopicName, ApiError)> = denied.into_iter().collect();
     let names: Vec<_> = authorized.iter().map(|topic| topic.name.clone()).collect();
+    drop(view);
+    ctx.wait_for_names(names.iter().map(|name| name.as_str())).await;
     let (node, timeout) = (ctx.node(), leader_wait_timeout(request.timeout_ms));
     let create =
         move |image: &Image, topics| decide(image, &node.config, request.with_topics(topics));
@@ -55,6 +59,12 @@ pub async fn handle(ctx: RequestContext, mut request: CreateTopicsRequest) -> Cr
         failed.extend(names.into_iter().map(|name| (name, api_error.clone())));
         Vec::new()
     });
+    // A deleted topic still holds the name, and clients would not retry a timeout.
+    for topic in topics.iter_mut().filter(|it| it.error_code == ErrorCode::RequestTimedOut.code()) {
+        if ctx.version() >= THROTTLING_FROM {
+            topic.error_code = ErrorCode::ThrottlingQuotaExceeded.code();
+        }
+    }
     let mut created = Vec::new();
     for topic in topics.iter_mut().filter(|topic| topic.error_code == 0) {
         yield_if_slice_used().await;
@@ -162,6 +172,10 @@ fn plan(
     }
     check_name(name)?;
     check_collision(image, name)?;
+    if image.topic(name).is_some_and(|it| !it.is_visible()) {
+        let message = format!("The deleted topic '{name}' is still being uploaded; try again.");
+        return Err(ApiError::new(ErrorCode::RequestTimedOut, message));
+    }
     if image.topic(name).is_some() {
         let message = format!("Topic '{name}' already exists.");
         return Err(ApiError::new(ErrorCode::TopicAlreadyExists, message));

@@ -1,9 +1,13 @@
 //! DeleteTopics (key 20): by name, or by id from version 6 on (KIP-516).
+//!
+//! A topic that is tiered or backed up is only hidden here, and the steward of the object store
+//! deletes it after its last uploads. The result is a success whether or not those end in time.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use cluster::Change;
-use metadata::{Image, MetadataRecord, ProtectedTopics, Topic, TopicId};
+use metadata::{Image, MetadataRecord, ProtectedTopics, RemoteRecord, Topic, TopicId};
 use protocol::messages::delete_topics_request::DeleteTopicState;
 use protocol::messages::delete_topics_response::DeletableTopicResult;
 use protocol::messages::{DeleteTopicsRequest, DeleteTopicsResponse, TopicName};
@@ -52,6 +56,13 @@ pub async fn handle(ctx: RequestContext, request: DeleteTopicsRequest) -> Delete
         Ok(responses) => DeleteTopicsResponse::default().with_responses(responses),
         Err(error) => reject_all(&sent, &ApiError::new(error.code(), error.to_string())),
     };
+    let id_of = |result: &DeletableTopicResult| TopicId(result.topic_id.into_bytes());
+    let deleted = response.responses.iter().filter(|it| it.error_code == 0);
+    ctx.wait_for_deletions(&Vec::from_iter(deleted.map(id_of)), request.timeout_ms).await;
+    for result in response.responses.iter_mut().filter(|it| it.error_code == 0) {
+        yield_if_slice_used().await;
+        result.error_message = ctx.deletion_message(id_of(result)).map(StrBytes::from_string);
+    }
     response.responses.extend(denied);
     response
 }
@@ -133,7 +144,10 @@ pub(super) fn decide(
         });
         match found {
             Ok(topic) => {
-                records.push(MetadataRecord::DeleteTopic { topic: topic.id });
+                records.push(match image.uploads_before_deletion(topic) {
+                    true => MetadataRecord::Remote(RemoteRecord::BeginDeletion(topic.id)),
+                    false => MetadataRecord::DeleteTopic { topic: topic.id },
+                });
                 response.push(
                     DeletableTopicResult::default()
                         .with_name(Some(name_of(topic)))
@@ -161,10 +175,11 @@ fn duplicate(state: &DeleteTopicState) -> ApiError {
 
 fn find<'a>(image: &'a Image, state: &DeleteTopicState) -> Result<&'a Topic, ApiError> {
     let invalid = |message: &str| Err(ApiError::new(ErrorCode::InvalidRequest, message));
+    let visible = |topic: &'a Arc<Topic>| topic.is_visible().then_some(&**topic);
     match (&state.name, state.topic_id.is_nil()) {
         (Some(_), false) => invalid("You may not specify both topic name and topic id."),
         (None, true) => invalid("Neither topic name nor id were specified."),
-        (Some(name), true) => image.topic(name).map(|topic| &**topic).ok_or_else(|| {
+        (Some(name), true) => image.topic(name).and_then(visible).ok_or_else(|| {
             ApiError::new(
                 ErrorCode::UnknownTopicOrPartition,
                 "This server does not host this topic-partition.",
@@ -172,7 +187,7 @@ fn find<'a>(image: &'a Image, state: &DeleteTopicState) -> Result<&'a Topic, Api
         }),
         (None, false) => {
             let topic = image.topic_by_id(TopicId(state.topic_id.into_bytes()));
-            topic.map(|topic| &**topic).ok_or_else(|| {
+            topic.and_then(visible).ok_or_else(|| {
                 ApiError::new(ErrorCode::UnknownTopicId, "This server does not host this topic ID.")
             })
         }

@@ -1,21 +1,24 @@
 //! Restore points and deleted topics, while nodes, the network and the store fail.
 
+use std::cell::RefCell;
 use std::rc::Rc;
 use std::time::Duration;
 
 use protocol::messages::DeleteTopicsRequest;
 use protocol::messages::delete_topics_request::DeleteTopicState;
-use protocol::store::{DELETED, OPERATION, PURGE};
+use protocol::store::{CATALOG, DELETED, OPERATION, PURGE, STEWARD};
 use runtime::sim::World;
 use runtime::task::{Class, spawn};
 use runtime::time::{sleep, timeout, wall_clock_ms};
 
 use super::form;
+use crate::batches::send_once;
 use crate::cluster::client::Client;
 use crate::cluster::plan::Topic;
 use crate::cluster::tiered::{self, backup, group_offsets, restore};
 use crate::cluster::{
-    Cluster, Feature, Features, bulk, faults, liveness, processor, share, transactions,
+    Cluster, Feature, Features, TopicPartition, bulk, faults, liveness, processor, share,
+    transactions,
 };
 use crate::shared::{RETRY_PAUSE, topic_name};
 
@@ -160,4 +163,94 @@ fn a_deleted_topic_outlives_faults_until_it_is_purged_or_expires() {
             tiered::check(&cluster).await.unwrap();
         });
     }
+}
+
+/// Produces for ever, and collects the acknowledged offsets.
+async fn keep_producing(cluster: Rc<Cluster>, at: TopicPartition, offsets: Rc<RefCell<Vec<i64>>>) {
+    let mut client = Client::new(&cluster);
+    loop {
+        let mut batch = record::BatchBuilder::new();
+        batch.push(wall_clock_ms(), None, Some(b"v"), &[]).unwrap();
+        let batch = bytes::Bytes::copy_from_slice(batch.finish().unwrap());
+        let leader = client.leader(&at).await;
+        if let Ok(connection) = client.connection(leader).await
+            && let Ok((0, offset)) = send_once(connection, &at, batch).await
+        {
+            offsets.borrow_mut().push(offset);
+        } else {
+            client.disconnect(leader);
+            client.forget_leaders();
+        }
+        sleep(Duration::from_millis(cluster.below(200))).await;
+    }
+}
+
+#[test]
+fn a_deletion_under_load_uploads_every_acknowledged_record_or_reports_a_loss() {
+    // The first is tiered.
+    const NAMES: [&str; 2] = ["churn", "gone"];
+    const WHOLE: &str = "a deletion under faults lost nothing";
+    let mut marks = Vec::new();
+    for seed in 1..=10 {
+        let has_faults = seed > 2;
+        let cluster = with_backups(seed, async move |cluster| {
+            let client = &mut Client::new(&cluster);
+            let retention = (RETENTION_KEY, "86400000");
+            share::configure(client, BROKER_RESOURCE, "", retention).await.unwrap();
+            let topic = Topic { partitions: 2, replication: cluster.nodes.len().min(3) as i16 };
+            let (mut written, mut producers) = (Vec::new(), Vec::new());
+            for name in NAMES {
+                client.create_topic(name, topic).await.unwrap();
+                for at in (0..topic.partitions).map(|index| (name.to_owned(), index)) {
+                    let offsets = Rc::<RefCell<Vec<i64>>>::default();
+                    let produce = keep_producing(cluster.clone(), at.clone(), offsets.clone());
+                    producers.push(spawn(Class::Latency, produce));
+                    while offsets.borrow().is_empty() {
+                        sleep(RETRY_PAUSE).await;
+                    }
+                    backup::upload(client, &at, true).await;
+                    written.push((at, offsets));
+                }
+            }
+            let deletions = NAMES.map(|name| spawn(Class::Latency, delete(cluster.clone(), name)));
+            if has_faults {
+                run_faults(&cluster).await;
+            }
+            for deletion in deletions {
+                deletion.await;
+            }
+            while restorable(&cluster) != NAMES {
+                sleep(CHECK_INTERVAL).await;
+            }
+            drop(producers);
+            // A new steward may have written the manifest before the losses.
+            let catalogs = [(OPERATION, CATALOG), (STEWARD, "true")];
+            while !backup::on_steward(client, &catalogs).await {
+                sleep(RETRY_PAUSE).await;
+            }
+            let archive = restore::open(&cluster.store.state().objects).unwrap();
+            let (ends, losses) = (archive.offsets().unwrap().0, archive.deletion_losses().unwrap());
+            assert!(has_faults || losses.is_empty(), "seed {seed}: {losses:?}");
+            let deleted = archive.manifests.newest.as_ref().unwrap().deleted.values();
+            for topic in deleted.map(|it| &it.topic).filter(|it| !losses.contains_key(&it.id)) {
+                let partitions = archive.partitions(topic, &ends).unwrap();
+                for (at, offsets) in written.iter().filter(|(at, _)| at.0 == topic.name) {
+                    let restored =
+                        restore::read(&archive, &partitions[at.1 as usize], None).unwrap();
+                    let lost =
+                        offsets.take().into_iter().find(|it| !restored.committed.covers(*it));
+                    assert_eq!(lost, None, "seed {seed}: {at:?}");
+                }
+                if has_faults {
+                    cluster.mark(WHOLE);
+                }
+            }
+            for name in NAMES {
+                client.create_topic(name, topic).await.unwrap();
+                client.leader(&(name.to_owned(), 0)).await;
+            }
+        });
+        marks.extend(cluster.marks.take().into_keys());
+    }
+    assert!(marks.contains(&WHOLE));
 }

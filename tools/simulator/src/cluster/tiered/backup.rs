@@ -108,7 +108,7 @@ pub async fn upload(client: &mut Client, at: &TopicPartition, checks: bool) -> i
         let entries = results.iter().flat_map(|it| &it.configs);
         let mut backups = entries.filter_map(|it| PartitionBackup::parse(it.value.as_deref()?));
         let own = backups.find(|it| (&it.topic, it.index) == (&at.0, at.1));
-        if own.as_ref().is_some_and(|it| it.uploaded_end >= Some(end))
+        if own.as_ref().is_some_and(|it| it.upload_end() >= Some(end))
             && alter(client, leader, (RESOURCE_TYPE, ""), &[(OPERATION, CATALOG)]).await
             && on_steward(client, &[(OPERATION, CATALOG), (STEWARD, "true")]).await
         {

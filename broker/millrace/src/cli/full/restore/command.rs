@@ -69,6 +69,9 @@ fn restore(args: &RestoreArgs) -> Result<(), Box<dyn Error>> {
         return args.lost.restore(&store, args.cluster.as_deref(), &args.selection, &args.load);
     }
     let target = Some(&args.load).filter(|_| !args.verify && !args.list);
+    if let Some(Ok(mut client)) = target.map(cli::LoadArgs::client) {
+        cli::wait_for_deletions(&mut client, |topic| args.selection.includes(topic));
+    }
     let mut archive = choose_cluster(&store, args.cluster.as_deref(), &args.selection, target)?;
     cli::note(&format!("the source is {}", describe(&archive)));
     if args.list {
@@ -132,10 +135,12 @@ fn list(archive: &Archive, as_json: bool) -> Result<(), Box<dyn Error>> {
         is_requested: name.is_requested,
         is_complete: Some(*name) <= complete,
     }));
+    let losses = archive.deletion_losses()?;
     found.deleted.extend(deleted_topics(archive).map(|it| DeletedBackup {
         topic: it.topic.name.clone(),
         deleted_ms: it.deleted_ms,
         expiry_ms: None,
+        loss: losses.get(&it.topic.id).cloned(),
     }));
     Ok(cli::print_restore_points(found, as_json)?)
 }

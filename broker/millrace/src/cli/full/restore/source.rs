@@ -61,6 +61,7 @@ impl BucketSource {
             return Err(ImportError::UnknownTopic { name: name.clone() }.into());
         }
         let (offsets, reported_ms) = archive.offsets().map_err(explain)?;
+        let deletion_losses = archive.deletion_losses().map_err(explain)?;
         let (mut inventory, mut partitions) = (Inventory::default(), Vec::new());
         let (mut positions, mut point) = (BTreeMap::new(), selection.until.map(PointInTime::new));
         let origin = if selection.unknown_segments { "/unknown" } else { "" };
@@ -83,6 +84,10 @@ impl BucketSource {
                 inventory.warnings.extend(cut(&archive, point, topic, &mut archived)?);
             }
             inventory.warnings.extend(losses(catalog, topic, &archived));
+            let loss = deletion_losses.get(&topic.id);
+            inventory
+                .warnings
+                .extend(loss.map(|it| format!("{}: at its deletion, {it}", topic.name)));
             inventory.warnings.extend(partly_compacted(topic, &archived));
             inventory.warnings.extend(rebuilds(topic, &archived));
             inventory.warnings.extend(unknown_segments(topic, &archived));
