@@ -20,6 +20,9 @@ const MARKER_SUFFIX: &str = ".kept";
 /// Stands for all unlisted segments of a partition in the name of a marker.
 const UNLISTED: &str = "unlisted";
 
+/// The entry of a partition's directory that shows that an upload has ever left records out.
+const LOSSY: &str = "lossy";
+
 /// The directory of a cluster in the bucket.
 #[derive(Clone, Copy, Debug)]
 pub struct Layout<'a>(pub &'a str);
@@ -64,6 +67,17 @@ impl Layout<'_> {
         Layout::kept_by(entry) == Some(UNLISTED)
     }
 
+    /// The directory that exists if some upload of the partition may have a
+    /// [`SegmentName::loss_key`]. It spares other partitions a listing of all their objects.
+    pub fn lossy(partition: &str) -> String {
+        format!("{partition}/{LOSSY}")
+    }
+
+    /// Whether an entry of a partition's directory is [`Layout::lossy`].
+    pub fn is_lossy(entry: &str) -> bool {
+        entry == LOSSY
+    }
+
     /// The empty object that makes a directory exist.
     pub fn placeholder(dir: &str) -> String {
         format!("{dir}/exists")
@@ -77,6 +91,11 @@ impl Layout<'_> {
     /// The key of the [`ClusterCatalog`](crate::ClusterCatalog).
     pub fn cluster_catalog(self) -> String {
         format!("{}/catalog/cluster", self.0)
+    }
+
+    /// The key of the list of deleted topics whose uploads are incomplete: each id, with a sentence.
+    pub fn deletion_losses(self) -> String {
+        format!("{}/catalog/deletions", self.0)
     }
 
     /// The directory with one [`GroupCatalog`](crate::GroupCatalog) per partition of

@@ -2,10 +2,12 @@
 
 mod backup;
 mod bad_items;
+mod deletion;
 mod grace;
 mod lifecycle;
 mod lost_objects;
 mod manifests;
+mod omissions;
 mod ownership;
 mod point_in_time;
 mod remains;

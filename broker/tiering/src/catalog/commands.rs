@@ -51,8 +51,8 @@ pub struct StoredPoints {
     pub checked: Vec<CheckedPoint>,
     /// Their names otherwise.
     pub unchecked: Vec<ManifestName>,
-    /// The name of each deleted topic that has uploads, and the time of its deletion.
-    pub deleted: Vec<(String, i64)>,
+    /// The name of each deleted topic that has uploads, the time of its deletion, and what that lost.
+    pub deleted: Vec<(String, i64, Option<String>)>,
     /// How long those uploads stay.
     pub retention_ms: i64,
 }
@@ -73,6 +73,7 @@ pub async fn restore_points(
         let newest = timeout(READ_TIMEOUT, topics.manifests.newest(&bucket)).await;
         let newest = newest.map_err(|_| StoreError::Failed("a read timed out".to_owned()))??;
         let deleted = topics.restorable(&bucket).await?.into_values();
+        let losses = super::contents::deletion_losses(&there.writer.latest());
         let names = newest.listing.names();
         let (checked, unchecked) = match is_checked {
             true => (check_points(&bucket, bucket.layout(), names).await?, Vec::new()),
@@ -81,7 +82,9 @@ pub async fn restore_points(
         Ok(StoredPoints {
             checked,
             unchecked,
-            deleted: deleted.map(|it| (it.topic.name, it.deleted_ms)).collect(),
+            deleted: deleted
+                .map(|it| (it.topic.name, it.deleted_ms, losses.get(&it.topic.id).cloned()))
+                .collect(),
             retention_ms: topics.retention_ms(),
         })
     };
