@@ -1,4 +1,4 @@
-//! Collects a node's statistics for the console of this node or another.
+//! Collects a node's statistics for the console of this node or another, and for `millrace top`.
 //!
 //! Lives on: every shard. The work that grows with the number of topics and groups runs on the
 //! shard's compute thread.
@@ -49,10 +49,21 @@ impl StatsCall {
     }
 }
 
+/// The node's page `/metrics`; `None` if its process has no renderer, as when it is embedded.
+pub(crate) async fn metrics_text(node: Arc<NodeContext>) -> Option<String> {
+    node.metrics_page.get()?;
+    renew_snapshot(&node).await;
+    compute(move || node.metrics_page.get().map(|page| page.render(&node))).await
+}
+
+/// After the timeout the previous snapshot serves.
+async fn renew_snapshot(node: &NodeContext) {
+    let _ = timeout(COLLECTION_TIMEOUT, node.metrics.snapshots.collected()).await;
+}
+
 async fn collect(node: Arc<NodeContext>, query: Query) -> NodeStats {
     if query != Query::Load {
-        // After the timeout the previous snapshot serves.
-        let _ = timeout(COLLECTION_TIMEOUT, node.metrics.snapshots.collected()).await;
+        renew_snapshot(&node).await;
     }
     compute(move || {
         let mut stats = NodeStats::default();

@@ -1,8 +1,8 @@
-//! Finds the metrics ports of a cluster, and parses what they serve.
+//! Reads the metrics of a cluster's nodes, and parses them.
 
 use anyhow::{Context, Result, bail};
 use clap::Args;
-use client::{Client, ConfigResource, Configs, MetricsEndpoint, Node, Security};
+use client::{Client, ConfigResource, Configs, Health, MetricsEndpoint, Node, Security};
 use std::fmt;
 use std::io::ErrorKind;
 use std::net::IpAddr;
@@ -11,8 +11,8 @@ const HEADING: &str = "Metrics";
 
 #[derive(Args, Clone)]
 pub struct MetricsFlags {
-    /// The metrics ports as [https://]HOST:PORT, separated by commas (default: each node's
-    /// millrace.metrics.listen)
+    /// Read these metrics ports, as [https://]HOST:PORT and separated by commas (default: ask each
+    /// node on its Kafka port)
     #[arg(long, value_name = "URL", value_delimiter = ',', help_heading = HEADING)]
     metrics: Vec<String>,
     /// One of millrace.http.users
@@ -31,13 +31,31 @@ impl fmt::Debug for MetricsFlags {
     }
 }
 
+/// The metrics of one node.
+pub struct Page {
+    /// The address that served them.
+    pub address: String,
+    pub text: String,
+}
+
 impl MetricsFlags {
-    /// The ports that the user named, or else those of these nodes.
-    pub fn endpoints(&self, client: &mut Client, nodes: &[Node]) -> Vec<Result<MetricsEndpoint>> {
+    /// The pages of the ports that the user named, or else those of these nodes.
+    pub fn pages(&self, client: &mut Client, nodes: &[Node]) -> Vec<Result<Page>> {
         match self.metrics.is_empty() {
-            true => nodes.iter().map(|node| self.endpoint(&url_of(client, node)?)).collect(),
-            false => self.metrics.iter().map(|url| self.endpoint(url)).collect(),
+            true => nodes.iter().map(|node| self.page_of(client, node)).collect(),
+            false => self.metrics.iter().map(|url| scrape(&self.endpoint(url)?)).collect(),
         }
+    }
+
+    /// The metrics port serves for an earlier release, and for a user without Describe.
+    fn page_of(&self, client: &mut Client, node: &Node) -> Result<Page> {
+        let rejection = match Health::of(client).metrics(node.id) {
+            Ok(Some(text)) => return Ok(Page { address: node.address.clone(), text }),
+            Err(error) if error.is_transient() => return Err(error.into()),
+            other => other.err(),
+        };
+        let scraped = url_of(client, node).and_then(|url| scrape(&self.endpoint(&url)?));
+        scraped.map_err(|error| rejection.map_or(error, Into::into))
     }
 
     fn endpoint(&self, url: &str) -> Result<MetricsEndpoint> {
@@ -84,8 +102,9 @@ pub fn reachable(listen: &str, advertised: &str) -> Option<String> {
     Some(format!("{}:{port}", if is_wildcard { node_host } else { host }))
 }
 
-pub fn scrape(endpoint: &MetricsEndpoint) -> Result<String> {
-    endpoint.scrape().map_err(|error| {
+fn scrape(endpoint: &MetricsEndpoint) -> Result<Page> {
+    let page = |text| Page { address: endpoint.address().to_owned(), text };
+    endpoint.scrape().map(page).map_err(|error| {
         let remedy = match error.kind() {
             ErrorKind::PermissionDenied => "; use --metrics-login",
             ErrorKind::InvalidData => "; check --metrics-ca",

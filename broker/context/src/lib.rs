@@ -51,7 +51,7 @@ pub use log_levels::{LOG_LEVELS, LogLevels, ROOT_LOGGER, with_aliases};
 pub use log_rate_limiter::LogRateLimiter;
 pub use memory::{MemoryBudget, MemoryReservation, MemoryShare};
 pub use metrics::{Counter, Latency, Metric, NodeMetrics, ShardMetrics};
-pub use node_context::NodeContext;
+pub use node_context::{MetricsPage, NodeContext};
 pub use node_setup::{NodeSetup, SetupError};
 pub use problems::{Problem, Problems};
 pub use router::{Message, Router, ShardIds, Sharded, run_to_completion};

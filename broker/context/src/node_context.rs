@@ -18,6 +18,12 @@ use crate::node_setup::NodeSetup;
 use crate::pools::Pools;
 use crate::problems::Problems;
 
+/// Renders the page `/metrics` for the request handlers, which cannot depend on the HTTP server.
+pub trait MetricsPage: std::fmt::Debug + Send + Sync {
+    /// The page with the latest snapshot. It takes too long for a shard's thread.
+    fn render(&self, node: &NodeContext) -> String;
+}
+
 /// The node's shared state. Read-only, except for counters, flags, and what the running node learns
 /// once: its cluster, the ports that the system chose, and its failure.
 #[derive(Debug)]
@@ -52,6 +58,8 @@ pub struct NodeContext {
     pub registry_address: OnceLock<std::net::SocketAddr>,
     /// The bound address of the metrics port, if this node has one.
     pub metrics_address: OnceLock<std::net::SocketAddr>,
+    /// Set before the shards start, whether or not the node has a metrics port.
+    pub metrics_page: OnceLock<Box<dyn MetricsPage>>,
     /// The node is recovering from a lost majority (`broker/millrace/src/node/lost_majority.rs`). Valid once shard 0
     /// has opened the data directory.
     pub is_recovering_alone: AtomicBool,
@@ -92,6 +100,7 @@ impl NodeContext {
             bound: OnceLock::new(),
             registry_address: OnceLock::new(),
             metrics_address: OnceLock::new(),
+            metrics_page: OnceLock::new(),
             is_recovering_alone: AtomicBool::new(false),
             failure: OnceLock::new(),
             setup,

@@ -54,6 +54,7 @@ pub use hyper::{Method, StatusCode, header};
 pub use in_process::{Respond, ShardChannel};
 pub use limits::Limits;
 pub use login::LoginError;
+pub use metrics::NativePage;
 pub use port::Port;
 pub use presence::Presence;
 pub use routes::serve_node;

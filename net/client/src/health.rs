@@ -85,6 +85,15 @@ impl<'a> Health<'a> {
         Ok(protocol::latency::report(&response).map(<[u8]>::to_vec))
     }
 
+    /// A node's metrics in the OpenMetrics text format; `None` if the broker serves them only over
+    /// HTTP. The request is not retried.
+    pub fn metrics(&mut self, node: i32) -> Result<Option<String>, ClientError> {
+        let response = self.0.node(node)?.call(&protocol::metrics_page::request())?;
+        let what = || format!("read the metrics of node {node}");
+        ClientError::check(what, response.error_code, response.error_message.as_deref())?;
+        Ok(protocol::metrics_page::text(&response).map(str::to_owned))
+    }
+
     /// The problems that the nodes report, as JSON; `None` if the broker does not know the query.
     pub fn report(&mut self) -> Result<Option<Vec<u8>>, ClientError> {
         let response = self.0.ask(&Query::Report.request())?;

@@ -25,6 +25,7 @@ pub mod listing_response;
 pub mod matrix;
 pub mod messages;
 pub mod metadata_response;
+pub mod metrics_page;
 pub mod produce;
 pub mod recovery;
 pub mod store;

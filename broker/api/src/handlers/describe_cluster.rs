@@ -1,19 +1,19 @@
 //! DescribeCluster (key 60): the nodes and their endpoints on the client's listener (KIP-700,
-//! KIP-919, KIP-1073). It also carries the queries of [`protocol::health`], [`clients`] and
-//! [`latency`].
+//! KIP-919, KIP-1073). It also carries the queries of [`protocol::health`], [`clients`],
+//! [`latency`] and [`metrics_page`].
 
 use context::Sharded;
 use metadata::{Broker, METADATA_GROUP, METADATA_SHARD, NodeId, node_of};
 use protocol::health::{Query, set_result};
 use protocol::messages::describe_cluster_response::DescribeClusterBroker;
 use protocol::messages::{BrokerId, DescribeClusterRequest, DescribeClusterResponse};
-use protocol::{ErrorCode, StrBytes, clients, latency};
+use protocol::{ErrorCode, StrBytes, clients, latency, metrics_page};
 use runtime::task::compute;
 use server::Entrance;
 
 use crate::error_codes::KafkaCode;
 use crate::request_context::{Denied, Operation, RequestContext};
-use crate::{client_list, latency_report};
+use crate::{client_list, latency_report, node_stats};
 
 const BROKERS: i8 = 1;
 const CONTROLLERS: i8 = 2;
@@ -87,6 +87,12 @@ async fn run_queries(
             &mut response,
             latency_report::collect(cluster()?.shard(), query).await,
         );
+    }
+    if metrics_page::is_requested(request) {
+        let node = cluster()?.shard().node.clone();
+        if let Some(text) = node_stats::metrics_text(node).await {
+            metrics_page::set_text(&mut response, text);
+        }
     }
     Ok(response)
 }

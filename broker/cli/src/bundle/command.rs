@@ -5,7 +5,7 @@ use super::archive::Archive;
 use super::cluster_state::PARTS;
 use super::redact;
 use crate::connect::Connect;
-use crate::metrics::{self, MetricsFlags};
+use crate::metrics::MetricsFlags;
 use crate::output::{done, note};
 use crate::progress;
 use crate::secrets::KnownSecrets;
@@ -62,12 +62,11 @@ impl Bundle {
             self.add(name, || Ok(serde_json::to_string_pretty(&collect(&mut client)?)? + "\n"))?;
         }
         let nodes = client.live_nodes().unwrap_or_default();
-        let endpoints = flags.endpoints(&mut client, &nodes);
-        self.progress.inc_length(endpoints.len() as u64);
-        for (number, endpoint) in (1..).zip(endpoints) {
+        let pages = flags.pages(&mut client, &nodes);
+        self.progress.inc_length(pages.len() as u64);
+        for (number, page) in (1..).zip(pages) {
             self.add(&format!("metrics-{number}.txt"), || {
-                let endpoint = endpoint?;
-                Ok(format!("# {}\n{}", endpoint.address(), metrics::scrape(&endpoint)?))
+                page.map(|it| format!("# {}\n{}", it.address, it.text))
             })?;
         }
         Ok(())

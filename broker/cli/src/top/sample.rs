@@ -1,9 +1,9 @@
-//! One reading of a cluster: its metrics where they can be scraped, and the Kafka API for the rest.
+//! One reading of a cluster: its metrics where they can be read, and the Kafka API for the rest.
 
 use crate::health;
-use crate::metrics::{self, MetricsFlags, Series};
+use crate::metrics::{MetricsFlags, Series};
 use anyhow::Result;
-use client::{Client, Group, GroupAdmin, MetricsEndpoint, Node, Partitions, TopicOffsets, Typed};
+use client::{Client, Group, GroupAdmin, Node, Partitions, TopicOffsets, Typed};
 use std::collections::BTreeMap;
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::time::Instant;
@@ -47,14 +47,11 @@ pub struct Sample {
 pub struct Sampler {
     client: Client,
     flags: MetricsFlags,
-    /// The nodes that `endpoints` was found for.
-    nodes: Vec<Node>,
-    endpoints: Vec<Result<MetricsEndpoint>>,
 }
 
 impl Sampler {
     pub fn new(client: Client, flags: MetricsFlags) -> Self {
-        Self { client, flags, nodes: Vec::new(), endpoints: Vec::new() }
+        Self { client, flags }
     }
 
     pub fn sample(&mut self) -> Result<Sample> {
@@ -65,17 +62,13 @@ impl Sampler {
         let (unreachable, warnings) = checked.unwrap_or_default();
         // Requests to a dead node that is still listed would be retried until their timeout.
         nodes.retain(|node| !unreachable.contains(&node.id));
-        if nodes != self.nodes {
-            self.endpoints = self.flags.endpoints(&mut self.client, &nodes);
-            self.nodes = nodes;
-        }
         let taken_at = Instant::now();
         let end_offsets = Partitions::of(&mut self.client).end_offsets()?;
-        let metrics = self.scrape(&mut notes);
+        let metrics = self.metrics(&nodes, &mut notes);
         let topics = self.client.topics()?.into_iter().filter(|topic| !topic.internal);
         let topics = topics.map(|topic| (topic.name, topic.partitions)).collect();
         let sizes = if metrics.topics.is_empty() { self.sizes() } else { BTreeMap::new() };
-        let nodes = self.nodes.len();
+        let nodes = nodes.len();
         let groups = if nodes == listed {
             self.groups(&metrics, &end_offsets, &mut notes)
         } else {
@@ -85,12 +78,11 @@ impl Sampler {
         Ok(Sample { taken_at, nodes, topics, end_offsets, sizes, groups, metrics, notes, warnings })
     }
 
-    fn scrape(&self, notes: &mut Vec<String>) -> Metrics {
+    fn metrics(&mut self, nodes: &[Node], notes: &mut Vec<String>) -> Metrics {
         let mut all = Metrics::default();
-        for endpoint in &self.endpoints {
-            match endpoint.as_ref().map(|it| (it.address(), metrics::scrape(it))) {
-                Ok((address, Ok(text))) => all.add(address, &text),
-                Ok((_, Err(error))) => notes.push(format!("{error:#}")),
+        for page in self.flags.pages(&mut self.client, nodes) {
+            match page {
+                Ok(page) => all.add(&page.address, &page.text),
                 Err(error) => notes.push(format!("{error:#}")),
             }
         }

@@ -1,4 +1,4 @@
-//! Renders the pages `/metrics` and `/metrics/kafka`, on the side thread.
+//! Renders the pages `/metrics` and `/metrics/kafka`, never on a shard's thread.
 
 mod by_link;
 mod by_name;
@@ -17,3 +17,4 @@ mod selection;
 mod totals;
 
 pub(crate) use pages::MetricsPages;
+pub use pages::NativePage;

@@ -153,6 +153,7 @@ fn run(mut config: NodeConfig) -> Result<(), String> {
         runtime::memory::prefer_small_footprint();
     }
     free_ports::wait_until_free(addresses).map_err(|e| e.to_string())?;
+    let _ = context.metrics_page.set(Box::new(http_server::NativePage::starting_now()));
     if let Some(metrics) = &addresses.metrics {
         http_server::serve_node(metrics.address, context.clone())?;
     }

@@ -27,7 +27,7 @@ fn perf_opens_more_files_than_the_soft_limit_allows() {
 
 #[test]
 fn perf_accounts_for_every_record_and_top_shows_the_lag_without_metrics() {
-    let shell = Shell::start(&["millrace.metrics.listen="]);
+    let (shell, unused) = (Shell::start(&[]), format!("{}:9644", own_host()));
     let result = shell.json("millrace perf e2e t -p 2 --rate 2000 --records 100 --record-size 16");
     for row in [&result["produce"], &result["e2e"]] {
         assert_eq!((&row["records"], &row["bytes"]), (&100.into(), &1600.into()), "{result}");
@@ -37,7 +37,7 @@ fn perf_accounts_for_every_record_and_top_shows_the_lag_without_metrics() {
         "millrace perf produce t --rate max --records 50 => produce 50",
         "millrace perf consume t => fetch 150",
         "millrace group seek g --to start --topic t => t 1 - 0",
-        "millrace top --interval 1ms => g classic Empty - 150",
+        &format!("millrace top --interval 1ms --metrics {unused} => g classic Empty - 150"),
     ]);
 }
 
@@ -107,7 +107,8 @@ fn perf_measures_a_broker_that_is_too_old_for_the_polling_client() {
 
 #[test]
 fn a_bundle_has_the_state_of_the_cluster_and_no_secret() {
-    let metrics = format!("millrace.metrics.listen={}:9644", own_host());
+    let port = format!("{}:9644", own_host());
+    let metrics = format!("millrace.metrics.listen={port}");
     let shell =
         Shell::start(&[&metrics, "millrace.http.users=ada:hush-http", "my.token=hush-node"]);
     shell.transcript(&[
@@ -115,9 +116,10 @@ fn a_bundle_has_the_state_of_the_cluster_and_no_secret() {
         "millrace cluster config set plugin.setting=hush-dynamic => not a known key",
         r"printf 'node.id=1\nssl.key.password=hush-key\n' > server.properties; echo ok == ok",
         r"printf 'started\nkey is hush-key\n' > node.log; echo ok == ok",
-        "millrace debug bundle b.tgz -c server.properties -l node.log --metrics-login ada:hush-http == wrote b.tgz",
+        "millrace debug bundle b.tgz -c server.properties -l node.log == wrote b.tgz",
         "millrace debug bundle b.tgz !> cannot create b.tgz",
-        "millrace debug bundle c.tgz => use --metrics-login",
+        &format!("millrace debug bundle c.tgz --metrics {port} => use --metrics-login"),
+        &format!("millrace debug bundle d.tgz --metrics {port} --metrics-login ada:hush-http == wrote d.tgz"),
     ]);
     let content = shell.output("tar -xzOf b.tgz");
     for part in ["12345678", "node.id=1", "started", "millrace_connections", "\"healthy\""] {
@@ -139,8 +141,8 @@ fn debug_latency_takes_a_period_and_rejects_what_does_not_exist() {
 }
 
 #[test]
-fn top_finds_the_metrics_port_of_a_development_broker_and_knows_the_names_of_its_series() {
-    let shell = Shell::start(&[]);
+fn top_needs_no_metrics_port_and_knows_the_names_of_the_series() {
+    let shell = Shell::start(&["millrace.metrics.listen="]);
     shell.output("seq 3 | millrace produce t && millrace group seek g --to 1 --topic t");
     let report = eventually("the group's lag in the metrics", || {
         let report = shell.json("millrace top --interval 100ms");
@@ -153,4 +155,13 @@ fn top_finds_the_metrics_port_of_a_development_broker_and_knows_the_names_of_its
             assert!(!value.is_null() || field == "wal_sync_seconds", "{field}: {report}");
         }
     }
+}
+
+#[test]
+fn the_kafka_port_serves_metrics_only_to_a_user_who_may_describe_the_cluster() {
+    let authorizer =
+        "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer";
+    let shell = Shell::start(&[authorizer]);
+    let denied = client::Health::of(&mut shell.node.client()).metrics(1).unwrap_err();
+    assert_eq!(denied.code(), Some(protocol::ErrorCode::ClusterAuthorizationFailed), "{denied}");
 }

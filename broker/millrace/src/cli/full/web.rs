@@ -37,7 +37,7 @@ static MAILBOX: OnceLock<Mailbox<Message>> = OnceLock::new();
 pub(super) fn dev_properties(has_usual_ports: bool, set: &[String]) -> String {
     let address = |port| format!("127.0.0.1:{}", if has_usual_ports { port } else { 0 });
     let addresses = SERVICES.map(|service| (service.key, address(service.port)));
-    // `millrace top` asks the node for this port, so it needs no fixed one that could be in use.
+    // The node logs this port, so it needs no fixed one that could be in use.
     let metrics = ("millrace.metrics.listen", address(0));
     let fallback = ("millrace.http.port.fallback", "true".into());
     let settings = addresses.into_iter().chain([metrics, fallback]);
