@@ -10,10 +10,15 @@ pub const CLIENT_LISTENER: &str = "SASL_SSL";
 const USER: &str = "admin";
 const MECHANISM: ScramMechanism = ScramMechanism::Sha512;
 const ITERATIONS: u32 = 4096;
+/// How long a client waits for a host that has gone silent; the defaults are 30 and 60 s. Clients
+/// allow a rebalance its own time. A shorter time would cut off large batches on a slow network.
+const REQUEST_TIMEOUT_MS: &str = "10000";
+/// Java asks no other node for the new leader while it connects to the silent one.
+const CONNECT_TIMEOUT_MS: &str = "5000";
 
 /// The super user `admin`.
 pub struct Admin {
-    /// Letters and digits, as from [`random_text`].
+    /// Without quotes, backslashes and line ends, as from [`random_text`].
     pub password: String,
 }
 
@@ -46,6 +51,8 @@ impl Admin {
             ("security.protocol", CLIENT_LISTENER),
             ("sasl.mechanism", MECHANISM.name()),
             ("sasl.jaas.config", &login),
+            ("request.timeout.ms", REQUEST_TIMEOUT_MS),
+            ("socket.connection.setup.timeout.ms", CONNECT_TIMEOUT_MS),
             ("ssl.truststore.type", "PEM"),
             match trust {
                 Trust::File(path) => ("ssl.truststore.location", path),
@@ -58,7 +65,8 @@ impl Admin {
     pub fn librdkafka_text(&self, authority_path: &str) -> String {
         format!(
             "security.protocol={CLIENT_LISTENER}\nsasl.mechanism={}\nsasl.username={USER}\n\
-             sasl.password={}\nssl.ca.location={authority_path}\n",
+             sasl.password={}\nssl.ca.location={authority_path}\n\
+             socket.timeout.ms={REQUEST_TIMEOUT_MS}\n",
             MECHANISM.name(),
             self.password
         )

@@ -205,6 +205,7 @@ fn exchange_on_socket(
     frame: &[Bytes],
 ) -> Result<Bytes, ClientError> {
     let failed = |cause| broken(address, cause);
+    stream.begin_request(frame.iter().map(Bytes::len).sum());
     frame.iter().try_for_each(|segment| stream.write_all(segment)).map_err(failed)?;
     let mut size = [0; 4];
     stream.read_exact(&mut size).map_err(failed)?;
