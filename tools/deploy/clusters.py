@@ -1,9 +1,11 @@
 """Runs the commands of "Three secured hosts" in docs/operate/clusters.md, as written."""
 
+import base64
 import json
 import shutil
 import ssl
 from collections.abc import Iterator, Sequence
+from http.client import HTTPSConnection
 from pathlib import Path
 from typing import Any
 
@@ -37,6 +39,16 @@ def expect_rejection(words: str, command: str) -> None:
     expect_failure(words, lambda: type_command(command))
 
 
+def console(host: str, route: str, logs_in: bool = True) -> tuple[int, Any]:
+    """The status and the JSON that a browser gets which trusts only the cluster's authority."""
+    password = sh("sed -n s/^sasl.password=//p $1", FOLDER / "admin/librdkafka.properties").strip()
+    login = {"Authorization": "Basic " + base64.b64encode(f"admin:{password}".encode()).decode()}
+    connection = HTTPSConnection(host, 8080, timeout=60, context=ssl.create_default_context(cafile=FOLDER / "ca.pem"))
+    connection.request("GET", f"/api/{route}", headers=login if logs_in else {})
+    with connection.getresponse() as response:
+        return response.status, json.load(response)
+
+
 class Operator:
     def __init__(self) -> None:
         self.network = prepare()
@@ -45,11 +57,12 @@ class Operator:
         self.init, self.copy, self.install, *self.usage = self.page["Three secured hosts"]
         self.hosts: list[RemoteHost] = []
 
-    def set_up(self, init: str, addresses: Sequence[str]) -> None:
+    def set_up(self, init: str, addresses: Sequence[str], folder: Path = FOLDER) -> None:
         type_command(init)
+        steps = f"{self.copy}\n{self.install}".replace(str(FOLDER), str(folder))
         for address in addresses:
             host = RemoteHost(self.network, address)
-            printed = type_command(f"{self.copy}\n{self.install}".replace("host-a", host.name))
+            printed = type_command(steps.replace("host-a", host.name))
             expect([line for line in printed.splitlines() if line.startswith("advice")], [])
             host.type(f"rm -r {host.name}")
             expect(host.type("stat -c %a /etc/millrace/node.pem /etc/millrace/server.properties"), "640\n640\n")
@@ -67,6 +80,21 @@ class Operator:
     def expect_health(self) -> None:
         expect(ask("millrace cluster health --wait 60")["warnings"], [])
         expect(len(ask("millrace cluster info")["brokers"]), len(self.hosts))
+
+    def watch(self) -> None:
+        for host in self.hosts:
+            name = host.name.replace("_", ":")
+            expect(console(name, "overview", logs_in=False)[0], 401)
+            expect(len(console(name, "overview")[1]["nodes"]), len(self.hosts))
+        [top] = self.page["Watch the cluster"]
+        report = ask(top)
+        expect((report["notes"], len({shard["node"] for shard in report["shards"]})), ([], len(self.hosts)))
+        expect([topic["bytes_in_per_second"] for topic in report["topics"] if topic["topic"] == "orders"], [0])
+
+    def give_up(self, node: int) -> None:
+        self.hosts[node - 1].node.kill()
+        self.hosts[node - 1].node.wait()
+        eventually(lambda: type_command(f"millrace cluster recover --lost-nodes {node} --yes"))
 
     def renew(self, options: str = "") -> None:
         renew, *steps = self.page["Renew the certificates"]
@@ -94,6 +122,11 @@ def three_hosts(operator: Operator) -> Iterator[str]:
     operator.hosts[0].type("runuser -u millrace -- millrace check --data /var/lib/millrace")
     yield "three hosts form a healthy cluster for the profile, Java and librdkafka"
 
+    operator.watch()
+    expect(ask("millrace debug bundle bundle.tgz")["errors"], [])
+    expect(sh("tar -xzOf bundle.tgz | grep -c ^millrace_node_info"), "3\n")
+    yield "the console needs TLS and a login under each host's name, and top and a bundle have every node's metrics"
+
     expect_rejection("already exists", operator.init)
     type_command(f"{operator.copy}\n{operator.install}")
     wrong = f"scp -r {FOLDER}/hosts/host-b root@host-a:; ssh root@host-a sh host-b/install.sh"
@@ -109,6 +142,39 @@ def three_hosts(operator: Operator) -> Iterator[str]:
 
     operator.renew()
     yield "running nodes present renewed certificates"
+
+    expect_rejection("run its install.sh again", add)
+    operator.give_up(4)
+    steps = f"{operator.copy}\n{operator.install}".replace("host-a", "host-d")
+    operator.hosts[3].type("rm -r /var/lib/millrace/*")
+    expect_rejection("only partly emptied", steps)
+    operator.hosts[3].type("rm -r /var/lib/millrace/.millrace")
+    file = FOLDER / "hosts/host-d/server.properties"
+    text = file.read_text()
+    file.write_text(text.replace("=/var/lib/millrace", '="/var/lib/millrace"'))
+    expect_rejection("without quotes", steps)
+    file.write_bytes(text.replace("\n", "\r").encode())
+    type_command(steps)
+    operator.hosts[3].start()
+    type_command("millrace cluster wait --profile prod --bootstrap host-d:9092")
+    operator.expect_health()
+    yield "an emptied host rejoins under its id, from a file with CR line ends"
+
+    expect_mention(type_command("millrace profile show"), "host-d:9092")
+    operator.give_up(4)
+    type_command("\n".join(operator.page["Retire a host"]))
+    expect("host-d" in type_command(f"millrace profile show; cat {FOLDER}/admin/*.properties"), False)
+    expect_mention(type_command("millrace consume orders"), "first event")
+    yield "the client settings list an added host until it is retired"
+
+    while operator.hosts:
+        operator.hosts.pop().discard()
+    [rebuild] = operator.page["Rebuild a lost site"]
+    operator.set_up(rebuild, rebuild.split()[3:6], Path("site2"))
+    sh("sed -i 's/^bootstrap.servers=.*/bootstrap.servers=host-x:9092/' $1/admin/*.properties", FOLDER)
+    operator.use("host-x")
+    operator.watch()
+    yield "the lost site's client settings work at a rebuilt site, with only another address"
 
 
 def own_authority(operator: Operator) -> Iterator[str]:
@@ -136,6 +202,7 @@ def addresses_and_drives(operator: Operator) -> Iterator[str]:
     [init] = operator.page["Addresses, racks and drives"]
     operator.set_up(init, init.split()[3:6])
     operator.use("[fd77::13]")
+    operator.watch()
     for host in operator.hosts:
         host.type("ls /mnt/a/millrace/meta.properties /mnt/b/millrace/meta.properties")
     yield "a name, an IPv4 and an IPv6 address form a cluster with racks and two drives each"

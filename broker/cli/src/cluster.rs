@@ -54,6 +54,7 @@ pub enum Command {
         "millrace cluster init 10.0.1.5 10.0.2.5 10.0.3.5 --racks a,b,c",
         "millrace cluster init --add host-d",
         "millrace cluster init --renew",
+        "millrace cluster init host-x host-y host-z --dir site2 --from millrace-cluster",
     ))]
     Init(crate::init::Args),
     /// Show the cluster's id, format version, metadata quorum and size

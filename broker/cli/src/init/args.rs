@@ -15,6 +15,10 @@ pub struct Args {
     /// The rack or zone of each host, in the order of the hosts and separated by commas
     #[arg(long, value_delimiter = ',')]
     pub racks: Vec<String>,
+    /// The cluster's name, which the console shows instead of its id
+    #[arg(long, conflicts_with_all = ["add", "renew", "remove"])]
+    #[arg(value_parser = clap::builder::NonEmptyStringValueParser::new())]
+    pub name: Option<String>,
     /// Set a key of server.properties, as in `--set log.dirs=/mnt/a/data,/mnt/b/data`; repeatable
     #[arg(long, value_name = "KEY=VALUE")]
     pub set: Vec<String>,
@@ -22,6 +26,10 @@ pub struct Args {
     #[arg(long, default_value_t = 9092, conflicts_with = "add")]
     #[arg(value_parser = clap::value_parser!(u16).range(1024..65535))]
     pub port: u16,
+    /// Replace the lost cluster of this folder: take its authority, administrator and settings, so
+    /// that clients change only the address
+    #[arg(long, value_name = "DIR", conflicts_with_all = ["add", "renew", "remove", "port"])]
+    pub from: Option<PathBuf>,
     /// Add hosts to an existing folder, with the settings of its newest host
     #[arg(long)]
     pub add: bool,
@@ -29,6 +37,11 @@ pub struct Args {
     #[arg(long, value_name = "ID", requires = "add")]
     #[arg(value_parser = clap::value_parser!(u32).range(..1_000_000))]
     pub node_id: Option<u32>,
+    /// Drop hosts that have left the cluster from the client settings; their folders move to
+    /// removed/
+    #[arg(long, conflicts_with_all = ["add", "renew", "racks", "set", "port"])]
+    #[arg(conflicts_with_all = ["node_id", "ca_cert", "alt_name", "days"])]
+    pub remove: bool,
     /// Issue new certificates for these hosts, or for all; the old ones move to replaced/
     #[arg(long, conflicts_with_all = ["add", "node_id", "racks", "set", "port"])]
     pub renew: bool,

@@ -4,15 +4,16 @@
 //! not at all; and no content is ever lost.
 
 use super::host::Host;
-use super::node_file::NodeFile;
-use anyhow::{Context, Result, ensure};
+use super::node_file::{Node, NodeFile};
+use anyhow::{Context, Result, bail, ensure};
 use provisioning::random_text;
 use std::fs::{self, DirBuilder, File};
 use std::io::{self, Write};
 use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 
-pub const HOSTS: &str = "hosts";
+const HOSTS: &str = "hosts";
+const REMOVED: &str = "removed";
 pub const CA_CERTIFICATE: &str = "ca.pem";
 pub const CA_KEY: &str = "ca.key";
 pub const CONFIG: &str = "server.properties";
@@ -23,7 +24,7 @@ pub type Files = Vec<(PathBuf, String)>;
 
 /// An existing folder, locked so that two commands cannot assign the same node id.
 pub struct Folder {
-    path: PathBuf,
+    pub path: PathBuf,
     /// Sorted by node id, and not empty.
     pub nodes: Vec<NodeFile>,
     _lock: File,
@@ -31,8 +32,12 @@ pub struct Folder {
 
 impl Folder {
     pub fn open(path: &Path) -> Result<Folder> {
-        let unknown =
-            || format!("{} has no hosts; name the cluster's folder with --dir", path.display());
+        let unknown = || {
+            format!(
+                "{} has no hosts; name the cluster's folder with --dir or --from",
+                path.display()
+            )
+        };
         let lock = File::open(path).with_context(unknown)?;
         lock.lock().with_context(|| format!("cannot lock {}", path.display()))?;
         let mut nodes = Vec::new();
@@ -53,6 +58,35 @@ impl Folder {
         self.nodes.iter().any(|file| file.node.host == *host)
     }
 
+    pub fn require(&self, hosts: &[Host]) -> Result<()> {
+        match hosts.iter().find(|host| !self.has(host)) {
+            Some(host) => bail!("{host} has no folder in {}", self.path.join(HOSTS).display()),
+            None => Ok(()),
+        }
+    }
+
+    /// The host whose settings new hosts get.
+    pub fn newest(&self) -> &NodeFile {
+        &self.nodes[self.nodes.len() - 1]
+    }
+
+    /// An id that no host has or had.
+    pub fn next_id(&self) -> u32 {
+        let removed = fs::read_dir(self.path.join(REMOVED)).into_iter().flatten().flatten();
+        let ids = removed.filter_map(|it| it.file_name().to_str()?.parse().ok());
+        ids.fold(self.newest().node.id, u32::max).saturating_add(1)
+    }
+
+    /// Moves a host's folder to `removed/ID/`.
+    pub fn set_aside(&self, node: &Node) -> Result<()> {
+        let parent = self.path.join(REMOVED).join(node.id.to_string());
+        let (from, to) =
+            (self.path.join(of_host(&node.host)), parent.join(node.host.folder_name()));
+        let created = DirBuilder::new().recursive(true).mode(0o700).create(&parent);
+        let moved = created.and_then(|()| fs::rename(&from, &to));
+        moved.with_context(|| format!("cannot move {} to {}", from.display(), to.display()))
+    }
+
     /// Replaces the key stores of hosts, after saving the old ones below `replaced/`.
     pub fn replace_key_stores(&self, stores: &[(&Host, &str)]) -> Result<()> {
         let path = |host: &Host| self.path.join(of_host(host)).join(KEY_STORE);
@@ -63,7 +97,7 @@ impl Folder {
         let mut numbered = (1..u32::MAX).map(|it| self.path.join(format!("replaced/{it}")));
         create(&numbered.find(|it| !it.exists()).context("replaced/ is full")?, &old)?;
         for (host, pem) in stores {
-            publish(&path(host), |temporary| write_file(temporary, pem))?;
+            replace(&path(host), pem)?;
         }
         Ok(())
     }
@@ -90,6 +124,11 @@ pub fn create(path: &Path, files: &[(PathBuf, String)]) -> Result<()> {
         }
         Ok(())
     })
+}
+
+/// Replaces a file in one step.
+pub fn replace(path: &Path, text: &str) -> Result<()> {
+    publish(path, |temporary| write_file(temporary, text))
 }
 
 /// Lets `write` create a file or folder under a hidden name, and then renames that to `path`.

@@ -1,6 +1,7 @@
 #!/bin/sh
 # Installs this folder in /etc/millrace, creates the data directories, checks the result and starts
-# the service. Run it as root. It can be repeated, and never reconfigures a node that has data.
+# the service. Run it as root. It can be repeated, also on a reinstalled or emptied host, and never
+# reconfigures a node that has data.
 set -euf
 umask 022
 folder=$(realpath -- "$(dirname -- "$0")")
@@ -13,9 +14,19 @@ fail() {
   exit 1
 }
 
+# The value of the key $2 in the file $1. As for the node, the file may be UTF-8 or UTF-16, with any
+# line ends and with continued lines, and the key's last line counts.
+value() {
+  tr -d '\000' <"$1" |
+    LC_ALL=C sed -zE 's/\r\n?/\n/g; s/\xef\xbb\xbf|^\xff\xfe|^\xfe\xff//g
+      s/(^|\n)[ \t\f]*[#!][^\n]*//g; s/\\\n[ \t\f]*//g' |
+    LC_ALL=C sed -nE "s/^\s*$2(\s*[=:]|\s)//p" | tail -n 1
+}
+
 # The data directories of a configuration file, one on each line.
 data_dirs() {
-  sed -n 's/^ *log\.dirs\{0,1\} *[=:] *//p' "$1" | tr ',' '\n' | sed 's/^ *//; s/[[:space:]]*$//'
+  list=$(value "$1" 'log\.dirs')
+  printf '%s\n' "${list:-$(value "$1" 'log\.dir')}" | tr ',' '\n' | sed 's/^\s*//; s/\s*$//'
 }
 
 [ "$(id -u)" = 0 ] || fail "run this as root"
@@ -28,6 +39,10 @@ for file in $files; do
   cmp -s "$folder/$file" "$etc/$file" || changed="$changed $file"
 done
 dirs=$(data_dirs "$folder/server.properties")
+case $dirs in
+*[\"\']*) fail "write log.dirs in $folder/server.properties without quotes;" \
+  "the node would take them for a part of the path" ;;
+esac
 if printf '%s\n' "$dirs" | grep -qvx '/[A-Za-z0-9/._-]*'; then
   fail "log.dirs needs absolute paths of letters, digits, '.', '_' and '-'"
 fi
@@ -40,6 +55,10 @@ if [ -n "$changed" ] && [ -e $etc/server.properties ]; then
 fi
 for dir in $dirs; do
   [ -d "$(dirname "$dir")" ] || fail "$(dirname "$dir") does not exist; mount the drive first"
+  # What `rm -r DIR/*` leaves. The node would replay that WAL under a new identity.
+  [ -e "$dir/meta.properties" ] || [ ! -e "$dir/.millrace/wal-0" ] ||
+    fail "nothing was changed: $dir is only partly emptied. To start an empty node here, move" \
+      "the hidden directory $dir/.millrace away too."
   # The node would take a new directory for a replacement of the drive, and fill its parent.
   for other in $dirs; do
     [ -e "$dir" ] || [ ! -e "$other/meta.properties" ] ||

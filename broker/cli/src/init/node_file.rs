@@ -10,6 +10,11 @@ pub const ADVERTISED: &str = "advertised.listeners";
 pub const VOTERS: &str = "controller.quorum.voters";
 pub const RACK: &str = "broker.rack";
 pub const BOOTSTRAP_USERS: &str = "millrace.bootstrap.scram.users";
+/// Begins the common name of the nodes' certificates.
+pub const NODE_NAME_PREFIX: &str = "millrace-node-";
+const CONSOLE: &str = "millrace.console.listen";
+const CONSOLE_HOSTS: &str = "millrace.console.hosts";
+const REPLICATION: &str = "default.replication.factor";
 
 #[derive(Clone)]
 pub struct Node {
@@ -38,6 +43,11 @@ pub fn majority_rack<'a>(voters: &[&'a Node]) -> Option<&'a str> {
     racks().find(|rack| racks().filter(|other| other == rack).count() * 2 > voters.len())
 }
 
+fn voter_list(voters: &[&Node], peer_port: u16) -> String {
+    let voter = |it: &&Node| format!("{}@{}", it.id, it.host.with_port(peer_port));
+    voters.iter().map(voter).collect::<Vec<_>>().join(",")
+}
+
 #[derive(Clone)]
 pub struct NodeFile {
     pub node: Node,
@@ -48,16 +58,21 @@ impl NodeFile {
     /// The file of a new cluster's node, whose certificate is for `CN=node_name`.
     pub fn new(node: &Node, voters: &[&Node], port: u16, node_name: &str) -> NodeFile {
         let (listener, peer_port) = (CLIENT_LISTENER, port + 1);
-        let voter = |it: &&Node| format!("{}@{}", it.id, it.host.with_port(peer_port));
         let mut settings = settings(&[
             ("node.id", &node.id.to_string()),
             (ADVERTISED, &format!("{listener}://{}", node.host.with_port(port))),
             ("log.dirs", "/var/lib/millrace"),
             // With the controller role, a node that is no voter can replace a voter.
             ("process.roles", "broker,controller"),
-            (VOTERS, &voters.iter().map(voter).collect::<Vec<_>>().join(",")),
-            ("default.replication.factor", &voters.len().min(3).to_string()),
+            (VOTERS, &voter_list(voters, peer_port)),
+            (REPLICATION, &voters.len().min(3).to_string()),
+            // Otherwise a running producer recreates a deleted topic, and so blocks its restore.
+            ("auto.create.topics.enable", "false"),
             ("millrace.metrics.listen", "127.0.0.1:9644"),
+            // The console has the TLS and the logins of the client listener.
+            (CONSOLE, ":8080"),
+            // Many programs use that port, and the node must start without it.
+            ("millrace.http.port.fallback", "true"),
             ("listeners", &format!("{listener}://:{port},CONTROLLER://:{peer_port}")),
             ("controller.listener.names", "CONTROLLER"),
             ("inter.broker.listener.name", listener),
@@ -90,6 +105,37 @@ impl NodeFile {
         file
     }
 
+    /// The same settings for a node of a new cluster, which rejects the nodes of this one.
+    pub fn for_new_cluster(&self, node: &Node, voters: &[&Node], name: &str) -> Result<NodeFile> {
+        let peer = self.listener("listeners", "CONTROLLER");
+        let peer =
+            peer.with_context(|| format!("{} has no CONTROLLER listener", self.node.host))?;
+        let mut file = self.for_added(node);
+        file.set(VOTERS, &voter_list(voters, peer.port));
+        let (old, new) = (format!("User:CN={NODE_NAME_PREFIX}"), format!("User:CN={name}"));
+        let users = self.get("super.users").split(';').map(str::trim);
+        let users = users.filter(|it| !it.is_empty() && !it.starts_with(&old));
+        file.set("super.users", &Vec::from_iter(users.chain([new.as_str()])).join(";"));
+        Ok(file)
+    }
+
+    /// The address at which clients reach the node, unless it is only a controller.
+    pub fn client_address(&self) -> Option<String> {
+        self.listener(ADVERTISED, CLIENT_LISTENER).map(|it| it.to_string())
+    }
+
+    /// The console's address, if other hosts can reach it.
+    pub fn console_url(&self) -> Option<String> {
+        let own = Endpoint::parse(self.get(CONSOLE)).filter(Endpoint::is_wildcard)?;
+        Some(format!("https://{}", self.node.host.with_port(own.port)))
+    }
+
+    /// The address of the listener `name` in the list `key`.
+    fn listener(&self, key: &str, name: &str) -> Option<Endpoint> {
+        let mut all = self.get(key).split(',').filter_map(|it| it.trim().split_once("://"));
+        Endpoint::parse(all.find(|it| it.0.eq_ignore_ascii_case(name))?.1)
+    }
+
     /// The host as it appears in a listener.
     fn listener_host(&self) -> String {
         format!("://{}", self.node.host.with_port(""))
@@ -120,9 +166,15 @@ impl NodeFile {
         }
     }
 
-    /// Applies the pairs of `--set`, and checks the result as far as that needs no host.
-    /// `hosts` is the size of the cluster.
-    pub fn customize(&mut self, pairs: &[String], hosts: usize) -> Result<()> {
+    /// Applies the pairs of `--set` and the names of `--alt-name`, and checks the result as far as
+    /// that needs no host. `hosts` is the size of the cluster.
+    pub fn customize(&mut self, pairs: &[String], names: &[Host], hosts: usize) -> Result<()> {
+        for name in names.iter().map(Host::to_string) {
+            let known = self.get(CONSOLE_HOSTS).split(',').map(str::trim);
+            let others = known.filter(|it| !it.is_empty() && *it != name);
+            let list = Vec::from_iter(others.chain([name.as_str()])).join(",");
+            self.set(CONSOLE_HOSTS, &list);
+        }
         for pair in pairs {
             let (key, value) = pair.split_once('=').context("--set takes KEY=VALUE")?;
             let (key, value) = (key.trim(), value.trim());
@@ -142,6 +194,12 @@ impl NodeFile {
         literal.retain(|(_, value)| !value.contains("${"));
         let loaded = Loader { strict: true, ..Loader::default() }.load(&properties_text(&literal));
         self.check_ports(&loaded.map_err(|error| anyhow::anyhow!("{error}"))?.0)
+    }
+
+    /// Checks the numbers of replicas, which may be inherited from a larger cluster.
+    pub fn check_replicas(&self, hosts: usize) -> Result<()> {
+        let keys = [REPLICATION, "min.insync.replicas"];
+        keys.iter().try_for_each(|key| overrides::check(key, self.get(key), hosts))
     }
 
     /// Checks that each HTTP service has a port of its own.

@@ -74,7 +74,8 @@ pub fn check(key: &str, value: &str, hosts: usize) -> Result<()> {
         // Internal topics need no check: they start with as many replicas as there are nodes.
         "default.replication.factor" | "min.insync.replicas" => ensure!(
             value.parse().ok().is_none_or(|count: i64| (1..=hosts as i64).contains(&count)),
-            "{key}={value} must be at least 1 and at most the number of hosts, which is {hosts}"
+            "{key}={value} must be at least 1 and at most the number of hosts, which is {hosts}; \
+             change it with --set"
         ),
         _ => {}
     }

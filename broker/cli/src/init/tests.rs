@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
 use std::path::PathBuf;
+use std::process::Command;
 use tls::{Identity, Issuer};
 
 #[derive(Parser)]
@@ -31,7 +32,8 @@ impl Home {
     }
 
     fn init(&self, line: &str) -> anyhow::Result<()> {
-        let line = format!("init --dir ~/c {line}");
+        let dir = if line.contains("--dir") { "" } else { "--dir ~/c " };
+        let line = format!("init {dir}{line}");
         let words = line.split(' ').map(|it| it.replace('~', self.0.path().to_str().unwrap()));
         super::command::write(&Program::try_parse_from(words)?.args).map(drop)
     }
@@ -69,6 +71,18 @@ impl Home {
         let (config, warnings) = NodeConfig::from_properties(text).unwrap();
         assert!(warnings.is_empty(), "{warnings:?}");
         config
+    }
+
+    /// The value of a key in a file.
+    fn value(&self, file: &str, key: &str) -> String {
+        let properties = config::parse_properties(&self.files()[file]).unwrap();
+        properties.into_iter().rfind(|it| it.key == key).map(|it| it.value).unwrap_or_default()
+    }
+
+    /// The `bootstrap.servers` of the profile, of Java and of librdkafka.
+    fn bootstrap(&self, dir: &str) -> [String; 3] {
+        ["profile", "client", "librdkafka"]
+            .map(|name| self.value(&format!("{dir}/admin/{name}.properties"), "bootstrap.servers"))
     }
 
     fn names(&self, host: &str) -> Vec<String> {
@@ -199,17 +213,18 @@ fn a_failure_half_way_leaves_nothing() {
 }
 
 #[test]
-fn an_added_host_inherits_the_settings_and_changes_no_other_file() {
+fn an_added_host_inherits_the_settings_and_changes_no_other_host() {
     let home = Home::with("a b c --racks x,y,z --set log.dirs=/a,/b --alt-name lb");
     home.init("--renew c --alt-name only-c").unwrap();
     home.assert_rejects("a b c", "already exists");
     home.assert_rejects("--add d", "--racks");
     home.assert_rejects("--add d c --racks x,y", "c already has a folder");
+    home.assert_rejects("--add c", "run its install.sh again");
     home.assert_rejects("--add d --racks x --node-id 2", "b already has node.id 2");
     let before = home.files();
     home.init("--add fd00::4 --racks x\nnode.id=9").unwrap();
     let (after, added) = (home.files(), home.config("fd00__4"));
-    assert!(before.iter().all(|(name, text)| after[name] == *text));
+    assert!(before.iter().all(|(name, text)| after[name] == *text || name.starts_with("c/admin/")));
     assert_eq!((added.node_id, added.drives.dirs.len(), added.quorum.voters.len()), (4, 2, 3));
     assert_eq!(added.quorum.peer_advertised.unwrap().to_string(), "[fd00::4]:9093");
     assert!(added.access.bootstrap_users.is_empty());
@@ -243,4 +258,92 @@ fn an_own_authority_is_checked_and_its_key_is_not_copied() {
     home.assert_rejects(&format!("--add b {}", by("other/pem")), "this authority's root");
     home.assert_rejects(&format!("--add b {}", by("c/hosts/a/node.pem")), "CA:TRUE");
     home.init(&format!("--renew {}", by("own/pem"))).unwrap();
+}
+
+#[test]
+fn a_node_serves_the_console_under_its_names_and_creates_no_topic_by_itself() {
+    let home = Home::with("a --name Zürich --alt-name lb");
+    home.init("--add b --alt-name lb --alt-name other").unwrap();
+    let value = |key| home.value("c/hosts/b/server.properties", key);
+    assert_eq!(value("millrace.console.listen"), ":8080");
+    assert_eq!(value("millrace.console.cluster.name"), "Zürich");
+    assert_eq!(value("millrace.console.hosts"), "lb,other");
+    assert_eq!(value("auto.create.topics.enable"), "false");
+}
+
+#[test]
+fn clients_wait_ten_seconds_for_a_silent_host() {
+    let home = Home::with("a");
+    assert_eq!(home.value("c/admin/client.properties", "request.timeout.ms"), "10000");
+    assert_eq!(home.value("c/admin/librdkafka.properties", "socket.timeout.ms"), "10000");
+}
+
+#[test]
+fn the_client_settings_list_the_hosts_that_have_a_folder_and_keep_their_edits() {
+    let home = Home::with("a b c d");
+    assert_eq!(home.bootstrap("c"), ["a:9092,b:9092,c:9092,d:9092"; 3]);
+    let edited = "bootstrap.servers = a:9092,\\\r\n  b:9092\r\nlinger.ms=5\r\n";
+    fs::write(home.0.path().join("c/admin/client.properties"), edited).unwrap();
+    home.init("--add e").unwrap();
+    home.assert_rejects("--remove a x", "x has no folder");
+    home.assert_rejects("--remove a b c d e", "must keep a host");
+    let key_store = home.files()["c/hosts/e/node.pem"].clone();
+    home.init("--remove a e").unwrap();
+    assert_eq!(home.bootstrap("c"), ["b:9092,c:9092,d:9092"; 3]);
+    assert_eq!(home.files_with(&key_store), ["c/removed/5/e/node.pem"]);
+    home.init("--add a").unwrap();
+    assert_eq!(home.config("a").node_id, 6);
+    let expected = "bootstrap.servers=b:9092,c:9092,d:9092,a:9092\nlinger.ms=5\n";
+    assert_eq!(home.files()["c/admin/client.properties"], expected);
+}
+
+#[test]
+fn a_new_site_keeps_the_trust_and_the_settings_but_not_the_nodes_of_the_lost_one() {
+    let home = Home::new();
+    home.init("a b c --dir ~/old --port 7000 --alt-name lb --set min.insync.replicas=2").unwrap();
+    home.assert_rejects("x --from ~/old", "default.replication.factor=3 must be");
+    home.assert_rejects("x --from ~/none", "has no hosts");
+    let before = home.files();
+    home.init("x y a --from ~/old").unwrap();
+    let files = home.files();
+    assert!(before.iter().all(|(name, text)| files[name] == *text));
+    for name in ["ca.pem", "ca.key", "admin/client.properties", "admin/librdkafka.properties"] {
+        let old = files[&format!("old/{name}")].replace("a:7000,b:7000,c:", "x:7000,y:7000,a:");
+        assert_eq!(files[&format!("c/{name}")], old, "{name}");
+    }
+    let (new, old) = ("c/hosts/a/server.properties", "old/hosts/a/server.properties");
+    assert_eq!(home.value(new, "controller.quorum.voters"), "1@x:7001,2@y:7001,3@a:7001");
+    assert_eq!(home.value(new, "min.insync.replicas"), "2");
+    let super_users = home.value(new, "super.users");
+    assert!(super_users.starts_with("User:admin;") && super_users.split(';').count() == 2);
+    assert_ne!(super_users, home.value(old, "super.users"));
+    assert_eq!(home.config("a").access.bootstrap_users.len(), 1);
+    assert_eq!(home.names("x"), ["lb", "x"]);
+    home.init("--add z").unwrap();
+}
+
+#[test]
+fn the_script_finds_the_same_data_directories_as_the_node() {
+    let script = include_str!("install.sh");
+    let functions = &script[script.find("value() {").unwrap()..script.find("[ \"$(id").unwrap()];
+    let (home, text) = (Home::new(), "log.dirs=/a,/b\nnode.id=1\n");
+    let utf16 = Vec::from_iter(format!("\u{feff}{}", text.replace('\n', "\r\n")).encode_utf16());
+    let variants = [
+        text,
+        "node.id=1\rlog.dirs=/a,/b\rnum.partitions=1\r",
+        "\u{feff}log.dirs : /a , /b \r\nnode.id=1\r\n",
+        "node.id=1\n\tlog.dirs\t/a,\\\r\n  /b",
+        "node.id=1\nlog.dirs=/old\n# log.dirs=/x \\\nlog.dirs=/a,/b\nlog.dir=/other\n",
+        "node.id=1\nlog.dir=/a,/b\n",
+    ];
+    let variants = variants.iter().map(|it| it.as_bytes().to_vec());
+    for bytes in variants.chain([utf16.iter().flat_map(|it| it.to_le_bytes()).collect()]) {
+        let (path, text) = (home.0.path().join("file"), config::decode_properties(&bytes));
+        fs::write(&path, bytes).unwrap();
+        let line = format!("set -euf\n{functions}data_dirs \"$0\"");
+        let output = Command::new("sh").args(["-c", &line]).arg(path).output().unwrap();
+        assert_eq!(String::from_utf8_lossy(&output.stdout), "/a\n/b\n", "{text:?}");
+        let dirs = NodeConfig::from_properties(&text).unwrap().0.drives.dirs;
+        assert_eq!(dirs, ["/a", "/b"].map(PathBuf::from), "{text:?}");
+    }
 }
