@@ -80,6 +80,9 @@ test('a config is set for the cluster, overridden for a node and reset, and a se
   await dialog.getByRole('alert').waitFor();
   await submit({ Value: '7d' }, 'Save');
   await retention.getByText('604800000').waitFor();
+  await filter.fill('num.io.threads');
+  await row(/^num\.io\.threads/).getByText('No effect', { exact: true }).waitFor();
+  assert.equal(await row(/^num\.io\.threads/).getByRole('button').count(), 0);
   await filter.fill('');
   await screenshot('configs-cluster');
 
@@ -138,6 +141,38 @@ test('a link shows its mirrors, and one that has failed can be resumed', async (
   await see('Resumed the failed topics of dc1.');
 });
 
+test('a deletion says what the backup keeps, and what it has lost', async () => {
+  await api('POST', 'topics', { name: 'quotes', partitions: 1, configs: { 'millrace.backup.interval.ms': '3600000' } });
+  await page.route('**/api/topics/quotes', async (route) => {
+    const response = await route.fetch();
+    await route.fulfill(route.request().method() === 'DELETE' ? { json: { note: 'It cannot be restored in full.' } } : { response });
+  });
+  await open('topics/quotes');
+  await click('Delete topic');
+  await dialog.getByText('Its backup stays for 1 d').waitFor();
+  await submit({ 'Type the name to confirm': 'quotes' }, 'Delete');
+  await dialog.getByText('It cannot be restored in full.').waitFor();
+  await click('Close');
+  await page.waitForURL('**/#/topics');
+  await page.unroute('**/api/topics/quotes');
+});
+
+test('an overdue upload and an incomplete restore point stand out', async () => {
+  const topics = [{ name: 'late', mode: 'backup', lackingOffsets: 5, ageMs: 900_000, behind: true }];
+  const point = { requested: false, complete: false, pendingTopics: [], lostTopics: [], unnamedTopics: 0 };
+  const points = [{ ...point, time: 2000, pendingTopics: ['slow'] }, { ...point, time: 1000, lostTopics: ['gone'], unnamedTopics: 2 }];
+  const responses = { backups: { ...(await api('GET', 'backups')), topics }, 'backups/points': { points, deleted: [{ name: 'old', time: 0, keptUntil: null }] } };
+  for (const [route, json] of Object.entries(responses)) await page.route(`**/api/${route}`, (request) => request.fulfill({ json }));
+  await open('backups');
+  await row('late').getByText('Behind').waitFor();
+  await row('slow').getByText('Uploading').waitFor();
+  await row('gone (lost), 2 more').getByText('Incomplete').waitFor();
+  await row(/^old/).waitFor();
+  await screenshot('backups-incomplete');
+  for (const route of Object.keys(responses)) await page.unroute(`**/api/${route}`);
+  await open('topics');
+});
+
 test('backups show which topics the bucket has, and when it fails', async () => {
   await api('POST', 'topics', { name: 'orders', partitions: 1, configs: { 'millrace.backup.interval.ms': '3600000' } });
   cli(['produce', 'orders'], 'first\n');
@@ -145,8 +180,9 @@ test('backups show which topics the bucket has, and when it fails', async () => 
   await open('backups');
   await row('orders').getByText('Up to date').waitFor();
   cli(['produce', 'orders'], 'second\nthird\n');
-  await row('orders').getByText('Behind').waitFor();
+  await row('orders').getByText('On schedule').waitFor();
   await row('payments').getByText('Not backed up').waitFor();
+  await row('backup now').getByText('Complete', { exact: true }).first().waitFor();
   await screenshot('backups');
   renameSync(`${folder}/bucket`, `${folder}/unmounted`);
   writeFileSync(`${folder}/bucket`, '');
@@ -179,6 +215,17 @@ test('a connected client is listed, and its id stays text', async () => {
   await open('clients');
   await row(id).getByText('ANONYMOUS').waitFor();
   await screenshot('clients');
+
+  const [model] = (await api('GET', 'clients')).clients;
+  const clients = ['NOT_LEADER_OR_FOLLOWER', 'TRANSACTIONAL_ID_AUTHORIZATION_FAILED'].map((error, index) => ({
+    ...model, id: index, clientId: 'consumer-billing-reconciliation-eu-west-1-7f9c2d', user: 'User:billing-reconciliation', errors: [{ api: 'InitProducerId', error, count: 3, ageMs: 9000 }],
+  }));
+  await page.route('**/api/clients', (route) => route.fulfill({ json: { clients, next: null, failures: [] } }));
+  await see('TRANSACTIONAL_ID_AUTHORIZATION_FAILED');
+  assert.equal(await page.locator('.stat', { hasText: 'With errors' }).locator('dd').textContent(), '1');
+  assert.ok(await page.locator('.scroll').evaluate((table) => table.scrollWidth <= table.clientWidth), 'the errors fit the page');
+  await screenshot('clients-errors');
+  await page.unroute('**/api/clients');
   socket.destroy();
 });
 

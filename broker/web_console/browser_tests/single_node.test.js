@@ -41,9 +41,30 @@ test('a topic is created, configured, extended and deleted', async () => {
   await submit({}, 'Add');
   await row(/^2/).waitFor();
   await screenshot('partitions');
+  await open('topics');
+  await row('payments').getByText('7.8 s, 8.89 kB per partition').waitFor();
+  await page.getByRole('link', { name: 'payments' }).click();
   await click('Delete topic');
+  await dialog.getByText('No backup keeps this topic').waitFor();
   await submit({ 'Type the name to confirm': 'payments' }, 'Delete');
   await see('No topics');
+});
+
+test('an outage begins with whether clients are served, and with the nodes', async () => {
+  const cluster = await api('GET', 'overview');
+  const message = 'clients are partly served: <b>orders</b> (4 of 6 partitions) cannot be read or written; node 3 (host-c) is down';
+  const problems = Array.from({ length: 12 }, (_, index) => ({ kind: 'offline-partitions', message: `problem ${index}`, affected: [], critical: true, next_step: null }));
+  const nodes = [1, 2, 3].map((id) => ({ ...cluster.nodes[0], id, online: id < 3 }));
+  const json = { ...cluster, service: { ...cluster.service, state: 'partial', message }, problems, nodes };
+  await page.route('**/api/overview', (route) => route.fulfill({ json }));
+  await open('overview');
+  await see('Problem 11.');
+  assert.equal(await page.locator('main .notice').first().textContent(), `C${message.slice(1)}.`);
+  assert.match((await page.locator('tbody tr').first().textContent()) ?? '', /^3Offline/);
+  assert.ok(await page.locator('main table').evaluate((table) => table.getBoundingClientRect().bottom <= window.innerHeight));
+  assert.ok(await page.locator('.brand .cluster').evaluate((id) => id.clientHeight < 20), 'the id of the cluster takes one line');
+  await screenshot('outage');
+  await page.unroute('**/api/overview');
 });
 
 test('a record with a script tag is shown as text, as JSON and in hex', async () => {

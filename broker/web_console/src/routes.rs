@@ -95,6 +95,7 @@ static ROUTES: &[Route] = &[
     large(read("GET", "drives", drives::list)),
     large(read("GET", "drives/*", drives::of_node)),
     large(read("GET", "backups", backups::get)),
+    large(read("GET", "backups/points", backups::points)),
     connect(read("GET", "connectors", connectors::list)),
     connect(read("GET", "connectors/*", connectors::describe)),
     connect(change("POST", "connectors/*/pause", connectors::pause)),

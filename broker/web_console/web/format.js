@@ -51,6 +51,16 @@ export function age(ms) {
   return hours < 48 ? `${hours} h ${minutes % 60} min` : `${count(Math.floor(hours / 24))} d ${hours % 24} h`;
 }
 
+/**
+ * A configured time, as 7 d or 90 min.
+ * @param {number} ms
+ */
+export function period(ms) {
+  const unit = Object.entries({ d: 86_400_000, h: 3_600_000, min: 60_000, s: 1000 }).find(([, size]) => ms >= size && ms % size === 0);
+  if (unit) return `${count(ms / unit[1])} ${unit[0]}`;
+  return ms < 1000 ? `${ms} ms` : age(ms);
+}
+
 /** Whether times are shown and entered in UTC, instead of the browser's zone. */
 export const showsUtc = () => isUtc;
 

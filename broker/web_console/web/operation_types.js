@@ -11,6 +11,7 @@
  * @property {boolean} sensitive
  * @property {boolean} dynamic Whether it can change without a restart.
  * @property {boolean} deletesRecords Whether a change can make the cluster delete records.
+ * @property {boolean} noEffect Whether Millrace ignores the key.
  * @property {?string} doc
  */
 /** @typedef {{nodes: {id: number, online: boolean}[], configs: BrokerConfig[]}} BrokerConfigs */
@@ -90,10 +91,21 @@
  */
 /** @typedef {{clients: Connection[], next: ?string, failures: Failure[]}} Clients */
 
-/** @typedef {{lackingOffsets: ?number, ageMs: ?number}} BackupLag What a restore would lack, and the age of the oldest such record. */
+/** @typedef {{lackingOffsets: ?number, ageMs: ?number, behind: boolean}} BackupLag What a restore would lack, the age of the oldest such record, and whether its upload is overdue. */
 /** @typedef {BackupLag & {name: string, mode: ?('none' | 'tiered' | 'backup')}} TopicBackup */
 /** @typedef {BackupLag & {id: number, partitions: number}} NodeBackup Of the partitions that the node uploads. */
-/** @typedef {{topics: TopicBackup[], nodes: NodeBackup[], problems: {kind: string, message: string, affected: string[]}[], failures: Failure[]}} Backups */
+/** @typedef {{hasStore: boolean, topics: TopicBackup[], nodes: NodeBackup[], problems: {kind: string, message: string, affected: string[]}[], failures: Failure[]}} Backups */
+/**
+ * @typedef {object} RestorePoint
+ * @property {number} time
+ * @property {boolean} requested Whether `millrace backup now` made it.
+ * @property {boolean} complete
+ * @property {string[]} pendingTopics Their records up to the point are not uploaded yet.
+ * @property {string[]} lostTopics They will never be complete at this point.
+ * @property {number} unnamedTopics Further incomplete topics.
+ */
+/** @typedef {{name: string, time: number, keptUntil: ?number}} DeletedTopic */
+/** @typedef {{points: RestorePoint[], deleted: DeletedTopic[]}} RestorePoints Newest first. */
 
 /**
  * @typedef {object} Connector

@@ -39,11 +39,21 @@
  * @property {boolean} diskFull
  * @property {Shard[]} shards
  */
+/** @typedef {'all' | 'partial' | 'none' | 'unknown'} Served */
+/**
+ * @typedef {object} Service Whether clients are served.
+ * @property {Served} state
+ * @property {string} message
+ * @property {{name: string, partitions: number, offline: number, read_only: number}[]} topics The impaired ones.
+ * @property {Served} groups
+ * @property {Served} transactions
+ */
 /**
  * @typedef {object} Overview
  * @property {?number} controller
  * @property {boolean} stale
  * @property {number[]} staleNodes
+ * @property {Service} service
  * @property {{kind: string, message: string, affected: string[], critical: boolean, next_step: ?string}[]} problems
  * @property {{kind: string, message: string, affected: string[], critical: boolean, next_step: ?string}[]} warnings
  * @property {?string[]} unmatchedMasks Null without DescribeConfigs.
@@ -61,6 +71,8 @@
  * @property {string} name
  * @property {boolean} internal
  * @property {boolean} compacted
+ * @property {?{deletes: boolean, retentionMs: ?number, retentionBytes: ?number}} cleanup Null without DescribeConfigs. A null limit is none.
+ * @property {boolean} readOnly A mirror, or a topic whose restore or import has not finished.
  * @property {number} partitions
  * @property {number} replication
  * @property {?number} intendedReplication
@@ -70,8 +82,15 @@
  * @property {?number} records
  */
 /** @typedef {{partition: number, leader: ?number, replicas: number[], inSync: number[], startOffset: ?number, endOffset: ?number, bytes: ?number}} Partition */
-/** @typedef {{topic: Topic, partitions: Partition[], stale: boolean, operations: string[]}} TopicDetails `operations` are those of `Read` and `DescribeConfigs` that the user has. */
-/** @typedef {{name: string, value: ?string, source: string, doc: ?string}} Config */
+/**
+ * @typedef {object} TopicDetails
+ * @property {Topic} topic
+ * @property {Partition[]} partitions
+ * @property {boolean} stale
+ * @property {string[]} operations Those of `Read` and `DescribeConfigs` that the user has.
+ * @property {?{keptMs: number, uploadsFirst: boolean}} afterDeletion Null if the object store would keep nothing.
+ */
+/** @typedef {{name: string, value: ?string, source: string, noEffect: boolean, doc: ?string}} Config */
 
 /** @typedef {{size: number, truncated: boolean, text?: string, base64?: string, schema?: {id: number, guid: string, json: string}, schemaError?: string, undecoded?: true, fix?: true, masked?: 'fields' | 'whole' | 'unparsed'}} Field */
 /** @typedef {{fields: {tag: ?number, name: ?string, start: number, end: number, envelope: boolean}[], omitted: number}} FixFields */

@@ -54,7 +54,7 @@ let clusterName = '';
  */
 export function brand(tag, name = '') {
   clusterName = name;
-  return h(tag, 'brand', h('img', { src: 'icon.svg', alt: '' }), h('span', {}, 'Millrace', name && h('span', 'cluster', name)));
+  return h(tag, 'brand', h('img', { src: 'icon.svg', alt: '' }), h('span', {}, 'Millrace', name && h('span', { className: 'cluster', title: name }, name)));
 }
 
 /**

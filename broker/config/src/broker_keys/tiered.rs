@@ -51,9 +51,9 @@ pub(super) const KEYS: &[Key] = &[
     int("remote.log.reader.max.pending.tasks", V1).default("100").valid(AtLeast(1))
         .no_effect(TIERED),
     long("log.local.retention.ms", V1).default("-2").valid(AtLeast(-2)).dynamic()
-        .applied("The local.retention.ms of topics that do not set their own."),
+        .applied("Age at which uploaded records are deleted locally, for topics without local.retention.ms; -1 for never, -2 for their retention.ms."),
     long("log.local.retention.bytes", V1).default("-2").valid(AtLeast(-2)).dynamic()
-        .applied("The local.retention.bytes of topics that do not set their own."),
+        .applied("Local size per partition above which uploaded records are deleted locally, for topics without local.retention.bytes; -1 for no limit, -2 for their retention.bytes."),
     long("remote.log.manager.copy.max.bytes.per.second", V1).default("9223372036854775807").valid(AtLeast(1)).dynamic()
         .applied("Maximum rate at which a node uploads segments, shared equally by its shards."),
     int("remote.log.manager.copy.quota.window.num", V1).default("11").valid(AtLeast(1))

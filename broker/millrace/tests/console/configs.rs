@@ -3,6 +3,7 @@
 use serde_json::{Value, json};
 
 use super::rights::Operators;
+use crate::node::records::create;
 
 fn entry(configs: &Value, name: &str) -> Value {
     configs.as_array().unwrap().iter().find(|it| it["name"] == name).cloned().unwrap_or_default()
@@ -44,6 +45,26 @@ fn a_value_comes_from_the_node_the_cluster_or_the_file_in_that_order() {
         assert_eq!(site.bob.send("PATCH /api/configs/1", &body).status, 400, "{body}");
     }
     assert_eq!(in_effect(), "cluster 86400000");
+}
+
+#[test]
+fn keys_without_an_effect_are_marked() {
+    let site = Operators::start(&[]);
+    for configs in [site.ada.get("configs")["configs"].take(), site.ada.get("configs/1")] {
+        let no_effect = |name| entry(&configs, name)["noEffect"].take();
+        assert_eq!([no_effect("num.io.threads"), no_effect("log.retention.ms")], [true, false]);
+    }
+}
+
+#[test]
+fn a_topic_shows_its_retention_only_to_a_user_who_may_describe_its_configs() {
+    let site = Operators::start(&[]);
+    create(&site.node, "t", 1, &[("retention.ms", "5000"), ("retention.bytes", "-1")]);
+    site.grant("Describe", "Topic", "t");
+    let cleanup = json!({ "deletes": true, "retentionMs": 5000, "retentionBytes": null });
+    assert_eq!(site.ada.get("topics")[0]["cleanup"], cleanup);
+    let topic = site.bob.get("topics")[0].take();
+    assert!(topic["cleanup"].is_null() && topic["readOnly"] == false, "{topic}");
 }
 
 #[test]

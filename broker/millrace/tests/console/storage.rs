@@ -1,5 +1,6 @@
 //! Drives and backups.
 
+use client::RemoteStore;
 use serde_json::{Value, json};
 
 use super::rights::Operators;
@@ -28,6 +29,16 @@ fn backups_show_what_the_bucket_lacks_of_the_topics_that_the_user_may_describe()
     assert_eq!([&backups["topics"][0]["mode"], &backups["topics"][1]["mode"]], ["none", "backup"]);
     let node = &backups["nodes"][0];
     assert!(node["partitions"] == 1 && node["lackingOffsets"] == 3, "{node}");
+    assert!(node["behind"] == false && backups["topics"][1]["behind"] == false, "{backups}");
+    let kept = json!({ "keptMs": 86_400_000, "uploadsFirst": true });
+    assert_eq!(site.ada.get("topics/t")["afterDeletion"], kept);
+    assert_eq!(site.ada.get("topics/plain")["afterDeletion"], Value::Null);
+    eventually("a restore point", || {
+        RemoteStore::of(&mut site.node.client()).make_restore_point(1, true).ok()
+    });
+    let points = site.ada.get("backups/points")["points"].take();
+    assert!(points.as_array().unwrap().iter().any(|it| it["requested"] == true), "{points}");
+    assert_eq!(site.bob.send("GET /api/backups/points", "").status, 403);
 
     site.grant("Describe", "Cluster", "kafka-cluster");
     site.grant("DescribeConfigs", "Cluster", "kafka-cluster");

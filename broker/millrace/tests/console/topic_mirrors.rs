@@ -25,6 +25,7 @@ fn a_link_shows_its_progress_and_no_lag_while_its_source_is_down() {
     });
     let link = site.bob.get("links")[0].take();
     assert!(link["state"] == "active" && link["lag"] == 0 && link["topics"] == 1, "{link}");
+    assert_eq!(site.ada.get("topics/t")["topic"]["readOnly"], true);
     assert_eq!(link["source"], source.address.as_str());
     assert_eq!(site.bob.send("POST /api/links/dc1/retry", "").status, 403);
     site.ada.call("POST /api/links/dc1/retry", "");

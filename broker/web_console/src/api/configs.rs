@@ -21,6 +21,7 @@ struct Row {
     sensitive: bool,
     dynamic: bool,
     deletes_records: bool,
+    no_effect: bool,
     doc: Option<String>,
 }
 
@@ -34,6 +35,7 @@ impl Row {
             sensitive,
             dynamic: !entry.is_read_only,
             deletes_records: cli::can_delete_records(&entry.name),
+            no_effect: config::key_without_prefix(&entry.name).is_some_and(has_no_effect),
             doc: config::key_without_prefix(&entry.name).map(doc),
             name: entry.name,
         }
@@ -47,9 +49,14 @@ impl Row {
             sensitive: key.is_sensitive(),
             dynamic: key.dynamic,
             deletes_records: cli::can_delete_records(key.name),
+            no_effect: has_no_effect(key),
             doc: Some(doc(key)),
         }
     }
+}
+
+pub fn has_no_effect(key: &Key) -> bool {
+    matches!(key.meaning, Meaning::NoEffect(_))
 }
 
 /// The description of a topic or broker key.

@@ -39,7 +39,7 @@ fn logs(call: &Call<'_>, topic: Option<&str>) -> HashMap<String, Logs> {
     logs
 }
 
-fn summary(image: &Image, topic: &Topic, logs: Option<&Logs>) -> Value {
+fn summary(call: &Call<'_>, image: &Image, topic: &Topic, logs: Option<&Logs>) -> Value {
     let (mut under_replicated, mut leaderless, mut replication) = (0, 0, 0);
     for placement in placements(image, topic) {
         match PartitionHealth::of(image, &placement) {
@@ -50,10 +50,21 @@ fn summary(image: &Image, topic: &Topic, logs: Option<&Logs>) -> Value {
         replication = replication.max(placement.replicas.len());
     }
     let records = |log: &LedPartition| log.end_offset - log.start_offset;
+    let config = &topic.config;
+    let cleanup =
+        call.allows(Operation::DescribeConfigs, Resource::topic(&topic.name)).then(|| {
+            json!({
+                "deletes": config.cleanup_policy.delete,
+                "retentionMs": Some(config.retention_ms).filter(|ms| *ms >= 0),
+                "retentionBytes": Some(config.retention_bytes).filter(|bytes| *bytes >= 0),
+            })
+        });
     json!({
         "name": &*topic.name,
         "internal": topic.internal,
-        "compacted": topic.config.cleanup_policy.compact,
+        "compacted": config.cleanup_policy.compact,
+        "cleanup": cleanup,
+        "readOnly": topic.origin.as_ref().is_some_and(|origin| origin.is_read_only),
         "partitions": topic.partitions.len(),
         "replication": replication,
         "underReplicated": under_replicated,
@@ -68,7 +79,7 @@ pub fn list(call: &Call<'_>) -> Result<Value> {
     let (logs, image) = (logs(call, None), call.image()?);
     let visible =
         image.topics().filter(|it| call.allows(Operation::Describe, Resource::topic(&it.name)));
-    Ok(visible.map(|topic| summary(&image, topic, logs.get(&*topic.name))).collect())
+    Ok(visible.map(|topic| summary(call, &image, topic, logs.get(&*topic.name))).collect())
 }
 
 /// The topic that the path names, if the user may describe it.
@@ -96,13 +107,14 @@ pub fn describe(call: &Call<'_>) -> Result<Value> {
         })
     });
     let partitions: Value = partitions.collect();
-    let summary = summary(&image, topic, logs.as_ref());
+    let summary = summary(call, &image, topic, logs.as_ref());
     let operations = [Operation::Read, Operation::DescribeConfigs].into_iter();
     let allowed = operations.filter(|it| call.allows(*it, Resource::topic(&topic.name)));
     Ok(json!({
         "topic": summary,
         "partitions": partitions,
         "stale": may_be_stale(&image),
+        "afterDeletion": super::backups::after_deletion(&image, topic),
         "operations": allowed.collect::<Vec<_>>(),
     }))
 }
@@ -143,8 +155,14 @@ pub fn add_partitions(call: &Call<'_>) -> Result<Value> {
 pub fn configs(call: &Call<'_>) -> Result<Value> {
     let resource = ConfigResource::Topic(call.name().to_owned());
     let entries = Configs::of(&mut call.client()?).describe(&resource)?.into_iter().map(|entry| {
-        let doc = config::topic_key(&entry.name).map(super::configs::doc);
-        json!({ "name": entry.name, "value": entry.value, "source": entry.source, "doc": doc })
+        let key = config::topic_key(&entry.name);
+        json!({
+            "name": entry.name,
+            "value": entry.value,
+            "source": entry.source,
+            "noEffect": key.is_some_and(super::configs::has_no_effect),
+            "doc": key.map(super::configs::doc),
+        })
     });
     Ok(entries.collect())
 }

@@ -1,21 +1,25 @@
-// How far the bucket is behind, by node and by topic.
+// How far the bucket is behind, by node and by topic, and what it can restore.
 
-/** @import { BackupLag, Backups, NodeBackup, TopicBackup } from '../operation_types.js' */
+/** @import { BackupLag, Backups, DeletedTopic, NodeBackup, RestorePoint, RestorePoints, TopicBackup } from '../operation_types.js' */
 /** @import { View } from '../types.js' */
 import { path } from '../api.js';
-import { age, count, sum } from '../format.js';
+import { h } from '../dom.js';
+import { age, count, sum, timestamp } from '../format.js';
 import { live } from '../live.js';
 import { Table, numbers } from '../table.js';
-import { badge, emptyState, figures, heading, link } from '../widgets.js';
+import { badge, button, emptyState, figures, heading, link } from '../widgets.js';
 import { problemList } from './problems.js';
 
 const MODES = { backup: 'Backup', tiered: 'Tiered storage', none: 'None' };
 const NO_BACKUP = 'No topic is backed up. Set millrace.remote.url on every node, and millrace.backup.interval.ms on a topic or on the cluster.';
+/** Each request makes a node list the bucket. */
+const POINTS_REFRESH_MS = 3_600_000;
 
 /** @param {BackupLag} lag */
-function lagBadge({ lackingOffsets }) {
+function lagBadge({ lackingOffsets, behind }) {
   if (lackingOffsets === null) return badge('Unknown', 'warn');
-  return lackingOffsets > 0 ? badge('Behind', 'info') : badge('Up to date', 'good');
+  if (behind) return badge('Behind', 'warn');
+  return lackingOffsets > 0 ? badge('On schedule', 'good') : badge('Up to date', 'good');
 }
 
 /** @param {BackupLag} lag */
@@ -23,6 +27,54 @@ const oldest = ({ ageMs }) => ageMs || null;
 
 /** @param {TopicBackup} topic Unknown ones come first, and those without a backup last. */
 const urgency = ({ mode, lackingOffsets, ageMs }) => (mode === 'none' ? -1 : lackingOffsets === null ? Number.MAX_SAFE_INTEGER : (ageMs ?? 0));
+
+/** @param {RestorePoint} point */
+function pointBadge({ complete, pendingTopics, lostTopics }) {
+  if (complete) return badge('Complete', 'good');
+  return lostTopics.length === 0 && pendingTopics.length > 0 ? badge('Uploading', 'info') : badge('Incomplete', 'bad');
+}
+
+/** @param {RestorePoint} point */
+function lacking({ pendingTopics, lostTopics, unnamedTopics }) {
+  const more = unnamedTopics > 0 ? [`${count(unnamedTopics)} more`] : [];
+  return [...lostTopics.map((name) => `${name} (lost)`), ...pendingTopics, ...more].join(', ') || '–';
+}
+
+/**
+ * Appends the tables of `millrace backup list`.
+ * @param {View} view
+ */
+function showRestorePoints(view) {
+  /** @type {Table<RestorePoint>} */
+  const points = new Table({
+    title: 'Restore points',
+    tools: [button('Refresh', () => refresh(), 'compact push')],
+    key: (point) => String(point.time),
+    empty: () => emptyState('No restore points', 'Make one with millrace backup now.'),
+    columns: [
+      { title: 'Time', value: (point) => point.time, cell: (point) => timestamp(point.time), kind: 'mono' },
+      { title: 'Made by', value: (point) => (point.requested ? 'backup now' : 'The cluster') },
+      { title: 'Records', cell: pointBadge },
+      { title: 'Lacks', value: lacking, kind: 'wrap' },
+    ],
+  });
+  /** @type {Table<DeletedTopic>} */
+  const deleted = new Table({
+    title: 'Deleted topics',
+    key: (topic) => `${topic.name} ${topic.time}`,
+    empty: () => emptyState('No deleted topics', 'The bucket has none.'),
+    columns: [
+      { title: 'Topic', value: (topic) => topic.name, kind: 'name' },
+      { title: 'Deleted', value: (topic) => topic.time, cell: (topic) => timestamp(topic.time), kind: 'mono' },
+      { title: 'Kept until', value: (topic) => topic.keptUntil, cell: (topic) => timestamp(topic.keptUntil ?? -1), kind: 'mono' },
+    ],
+  });
+  const refresh = live(view, 'backups/points', POINTS_REFRESH_MS, [deleted.element, points.element], (/** @type {RestorePoints} */ found) => {
+    points.set(found.points);
+    deleted.element.hidden = found.deleted.length === 0;
+    deleted.set(found.deleted);
+  });
+}
 
 /** @param {View} view */
 export function backupsPage(view) {
@@ -54,8 +106,9 @@ export function backupsPage(view) {
       numbers('Oldest not uploaded', oldest, age),
     ],
   });
+  const root = h('div', 'stack');
   view.root.append(heading('Backups'));
-  live(view, 'backups', 5000, [problems.element, summary.element, nodes.element, topics.element], (/** @type {Backups} */ state) => {
+  live(view, 'backups', 5000, [problems.element, summary.element, nodes.element, topics.element, root], (/** @type {Backups} */ state) => {
     // A topic whose leaders have not reported may have a backup.
     const covered = state.topics.filter(({ mode }) => mode !== 'none');
     const isKnown = covered.every(({ lackingOffsets }) => lackingOffsets !== null);
@@ -67,6 +120,7 @@ export function backupsPage(view) {
       ['Oldest not uploaded', isKnown ? age(covered.reduce((most, { ageMs }) => Math.max(most, ageMs ?? 0), 0) || null) : 'Unknown', isKnown ? '' : 'warn'],
     ]);
     nodes.element.hidden = isOff;
+    if (state.hasStore && root.childElementCount === 0) showRestorePoints({ ...view, root });
     nodes.set(state.nodes);
     topics.set(state.topics.sort((a, b) => urgency(b) - urgency(a)));
   });

@@ -11,6 +11,8 @@ import { badge, emptyState, figures, heading, link } from '../widgets.js';
 import { problemList } from './problems.js';
 
 const REFRESH_MS = 5000;
+/** These tell a client that a leader or a coordinator has moved, and the client follows by itself. */
+const REDIRECTS = new Set(['NOT_LEADER_OR_FOLLOWER', 'FENCED_LEADER_EPOCH', 'UNKNOWN_LEADER_EPOCH', 'NOT_COORDINATOR', 'NOT_CONTROLLER']);
 
 /** @param {Connection} row */
 const software = ({ softwareName, softwareVersion }) => (softwareName ? `${softwareName} ${softwareVersion}` : '');
@@ -25,7 +27,11 @@ const twoLines = (text, detail) => h('div', {}, text || '–', h('p', 'muted sma
 const throttling = ({ throttledMs, throttleRemainingMs }) => [throttleRemainingMs > 0 && badge('Now', 'warn'), throttledMs > 0 ? ` ${age(throttledMs)}` : ' –'];
 
 /** @param {Connection} row */
-const recentErrors = ({ errors }) => errors.map((it) => twoLines(it.error, `${count(it.count)} × ${it.api}, ${age(it.ageMs)} ago`));
+const recentErrors = ({ errors }) => errors.map((it) => {
+  const words = it.error.split(/(?<=_)/).flatMap((word) => [word, h('wbr')]);
+  const detail = h('p', 'muted', `${count(it.count)} × ${it.api}, ${age(it.ageMs)} ago`);
+  return h('div', REDIRECTS.has(it.error) ? 'muted' : '', ...words, detail);
+});
 
 /** @param {View} view */
 export function clientsPage(view) {
@@ -38,14 +44,14 @@ export function clientsPage(view) {
     key: (row) => `${row.node}:${row.id}`,
     empty: () => emptyState('No clients', 'No Kafka client is connected.'),
     columns: [
-      { title: 'Client', value: (row) => `${row.clientId} ${software(row)}`, cell: (row) => twoLines(row.clientId, software(row)), kind: 'name' },
-      { title: 'User', value: (row) => `${row.user} ${row.address}`, cell: (row) => twoLines(row.user, row.address), kind: 'name' },
+      { title: 'Client', value: (row) => `${row.clientId} ${software(row)}`, cell: (row) => twoLines(row.clientId, software(row)), kind: 'wrap' },
+      { title: 'User', value: (row) => `${row.user} ${row.address}`, cell: (row) => twoLines(row.user, row.address), kind: 'wrap' },
       { title: 'Node', value: (row) => `Node ${row.node}`, cell: (row) => twoLines(`Node ${row.node}`, `for ${age(row.ageMs)}`) },
       numbers('Requests', (row) => row.requestsPerSecond, (rate) => perSecond(rate ?? 0)),
       numbers('In', (row) => row.bytesInPerSecond, (rate) => byteRate(rate ?? 0)),
       numbers('Out', (row) => row.bytesOutPerSecond, (rate) => byteRate(rate ?? 0)),
       { title: 'Throttled', value: (row) => row.throttledMs, cell: throttling, kind: 'number' },
-      { title: 'Recent errors', value: (row) => row.errors.map((it) => it.error).join(' '), cell: recentErrors, kind: 'small' },
+      { title: 'Recent errors', value: (row) => row.errors.map((it) => it.error).join(' '), cell: recentErrors, kind: 'small words' },
     ],
   });
   view.root.append(heading('Clients'));
@@ -58,7 +64,7 @@ export function clientsPage(view) {
       ['Connections', total(clients.length)],
       ['Users', total(new Set(clients.map((row) => row.user)).size)],
       ['Throttled now', total(throttled), throttled > 0 ? 'warn' : ''],
-      ['With errors', total(clients.filter((row) => row.errors.length > 0).length)],
+      ['With errors', total(clients.filter((row) => row.errors.some((it) => !REDIRECTS.has(it.error))).length)],
     ]);
     fill(pages, cursor && link('clients', 'First connections'), next && link(path`clients/${next}`, 'Further connections'));
     table.set(clients);

@@ -19,6 +19,9 @@ export function configValue({ value, sensitive, source }) {
   return value ? h('code', {}, value) : h('span', 'muted', value === null ? 'Not set' : 'Empty');
 }
 
+/** Stands in for the button that would edit a key. */
+export const noEffectLabel = () => h('span', { className: 'muted small', title: 'Millrace accepts this key of Kafka, but does not use it' }, 'No effect');
+
 /** @param {View} view */
 export function configsPage(view) {
   const [scope = 'cluster'] = view.path;
@@ -75,6 +78,12 @@ function configTable(view, route, node, done) {
     const body = [h('p', {}, text), warning(config)];
     openDialog({ title: `Reset ${config.name} for ${owner}`, body, submit: 'Reset', action: () => change(config.name, null), done });
   };
+  /** @param {BrokerConfig} config */
+  const editButton = (config) => {
+    if (config.noEffect) return config.source !== ownSource && noEffectLabel();
+    if (config.dynamic) return changeButton(view, 'Edit', () => edit(config));
+    return h('span', { className: 'muted small', title: 'Change it in the node’s file, and restart the node' }, 'Static');
+  };
   // The keys of a listener are listed only once they are set.
   const add = () => {
     const [name, value] = [input({ required: true, placeholder: 'listener.name.internal.max.connections' }), input()];
@@ -97,7 +106,7 @@ function configTable(view, route, node, done) {
         kind: 'actions',
         cell: (config) => [
           config.source === ownSource && changeButton(view, 'Reset', () => reset(config)),
-          config.dynamic ? changeButton(view, 'Edit', () => edit(config)) : h('span', { className: 'muted small', title: 'Change it in the node’s file, and restart the node' }, 'Static'),
+          editButton(config),
         ],
       },
     ],
@@ -108,7 +117,7 @@ function configTable(view, route, node, done) {
   changedOnly.box.onchange = show;
   /** @param {BrokerConfig[]} configs */
   const set = (configs) => {
-    all = configs.sort((a, b) => SOURCES.indexOf(a.source) - SOURCES.indexOf(b.source));
+    all = configs.sort((a, b) => SOURCES.indexOf(a.source) - SOURCES.indexOf(b.source) || Number(a.noEffect) - Number(b.noEffect));
     show();
   };
   return { element: table.element, set };

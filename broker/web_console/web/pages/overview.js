@@ -1,4 +1,4 @@
-// The overview: health, charts, load by shard, and nodes.
+// The overview: whether clients are served, nodes, health, charts, and load by shard.
 
 /** @import { ClusterNode, Overview, Shard, View } from '../types.js' */
 import { chart } from '../chart.js';
@@ -16,9 +16,11 @@ const MEASURES = {
   Partitions: { value: (shard) => shard.partitions, format: count, scaleMin: 1 },
 };
 
+const SERVICE_TONES = /** @type {const} */ ({ all: 'good', partial: 'bad', none: 'bad', unknown: 'warn' });
+
 /** @param {View} view */
 export function overviewPage(view) {
-  const [status, problems, summary, heat] = [h('span'), h('div', 'stack'), figures(), heatMap()];
+  const [status, service, problems, summary, heat] = [h('span'), h('div', 'stack'), h('div', 'stack'), figures(), heatMap()];
   const charts = [
     chart('Throughput', [{ label: 'In', value: (point) => point.bytesIn }, { label: 'Out', value: (point) => point.bytesOut }], byteRate, 1000),
     chart('Produce latency', [{ label: 'p50', value: (point) => point.produceP50Us }, { label: 'p99', value: (point) => point.produceP99Us }], latency, 1000, { route: 'overview/latency', label: 'Why slow?' }),
@@ -26,11 +28,13 @@ export function overviewPage(view) {
   ];
   const nodes = nodeTable();
   view.root.append(heading('Overview', { badges: status }));
-  const content = [problems, summary.element, h('div', 'columns', ...charts.map(({ element }) => element)), heat.element, nodes.element];
+  // The nodes come before the problems, of which an outage has many.
+  const content = [service, summary.element, nodes.element, problems, h('div', 'columns', ...charts.map(({ element }) => element)), heat.element];
   live(view, 'overview', 2000, content, (/** @type {Overview} */ cluster) => {
     const isCritical = cluster.problems.some(({ critical }) => critical);
     fill(status, isCritical ? badge('Unhealthy', 'bad') : cluster.problems.length > 0 ? badge('Degraded', 'warn') : badge('Healthy', 'good'));
     const masks = (cluster.unmatchedMasks ?? []).map((mask) => notice(`The mask ${mask} matches no topic. Check millrace.console.masked.fields.`, 'warn'));
+    fill(service, ...serviceNotices(cluster));
     fill(problems, ...healthNotices(cluster), ...masks);
     problems.hidden = problems.childElementCount === 0;
     const online = cluster.nodes.filter((node) => node.online).length;
@@ -44,7 +48,8 @@ export function overviewPage(view) {
     ]);
     charts.forEach(({ set }) => set(cluster.history));
     heat.set(cluster.nodes);
-    nodes.set(cluster.nodes.map((node) => ({ ...node, isController: node.id === cluster.controller })));
+    const rows = cluster.nodes.map((node) => ({ ...node, isController: node.id === cluster.controller }));
+    nodes.set(rows.sort((a, b) => Number(a.online) - Number(b.online)));
   });
 }
 
@@ -54,14 +59,24 @@ function sentence(message) {
 }
 
 /**
+ * The first line of `millrace cluster health`, unless all is well.
+ * @param {Overview} cluster
+ */
+function serviceNotices({ service, stale, problems }) {
+  return [
+    (service.state !== 'all' || problems.length > 0) && notice(sentence(service.message), SERVICE_TONES[service.state]),
+    stale && notice('This node does not hear from all leaders, so this page may be outdated. Try the console of another node.', 'bad'),
+  ];
+}
+
+/**
  * The node's health report, as `millrace cluster health` prints it.
  * @param {Overview} cluster
  */
-function healthNotices({ stale, problems, warnings }) {
+function healthNotices({ problems, warnings }) {
   const findings = [...problems, ...warnings];
   const steps = new Set(findings.flatMap((finding) => finding.next_step ?? []));
   return [
-    stale && notice('This node does not hear from all leaders, so this page may be outdated. Try the console of another node.', 'bad'),
     ...findings.map(({ message, critical }) => notice(sentence(message), critical ? 'bad' : 'warn')),
     ...[...steps].map((step) => notice(`Next step: ${step}`, 'info')),
   ];

@@ -1,14 +1,15 @@
 // One topic: its figures, and tabs for records, partitions, consumers and configs.
 
 /** @import { Config, Group, Partition, TopicDetails, View } from '../types.js' */
-import { call, path } from '../api.js';
+import { call, messageOf, path } from '../api.js';
 import { openDialog } from '../dialog.js';
 import { fill, h } from '../dom.js';
-import { bytes, count } from '../format.js';
+import { bytes, count, period } from '../format.js';
 import { live } from '../live.js';
 import { offeredTabs } from '../navigation.js';
 import { Table, numbers } from '../table.js';
-import { badge, changeButton, emptyState, field, figures, heading, input, link, tabs } from '../widgets.js';
+import { badge, changeButton, emptyState, field, figures, heading, input, link, notice, tabs } from '../widgets.js';
+import { noEffectLabel } from './configs.js';
 import { groupTable } from './groups.js';
 import { produceRecord } from './produce.js';
 import { reassignPartition } from './reassignments.js';
@@ -25,6 +26,8 @@ export function topicPage(view) {
   const route = path`topics/${name}`;
   const [badges, summary, root] = [h('div', 'row'), figures(), h('div', 'stack')];
   let partitionCount = 0;
+  /** @type {TopicDetails['afterDeletion']} */
+  let afterDeletion = null;
   /** @type {((details: TopicDetails) => void) | undefined} */
   let updateTab;
   let reloadRecords = () => {};
@@ -46,15 +49,16 @@ export function topicPage(view) {
     void refresh();
   };
   const actions = h('div', { className: 'row', hidden: true },
-    changeButton(view, 'Delete topic', () => deleteTopic(name), 'danger'),
+    changeButton(view, 'Delete topic', () => deleteTopic(name, afterDeletion), 'danger'),
     changeButton(view, 'Produce record', () => produceRecord(name, partitionCount, produced), 'primary'),
   );
   view.root.append(heading(name, { parent: link('topics', 'Topics'), badges, actions: [actions] }));
   const refresh = live(view, route, 3000, [summary.element, tabBar, root], (/** @type {TopicDetails} */ details) => {
     const { topic } = details;
     partitionCount = topic.partitions;
+    afterDeletion = details.afterDeletion;
     actions.hidden = false;
-    fill(badges, ...topicBadges(topic), ...(details.stale ? [badge('May be outdated', 'bad')] : []));
+    fill(badges, ...topicBadges(topic), topic.compacted && badge('Compacted'), details.stale && badge('May be outdated', 'bad'));
     summary.set([
       ['Records', count(topic.records)],
       ['Size', bytes(topic.bytes)],
@@ -149,12 +153,15 @@ function configsTab(view, route) {
       {
         title: '',
         kind: 'actions',
-        cell: (config) => [isOwn(config) && changeButton(view, 'Reset', () => reset(config)), changeButton(view, 'Edit', () => edit(config))],
+        cell: (config) => [
+          isOwn(config) && changeButton(view, 'Reset', () => reset(config)),
+          config.noEffect ? !isOwn(config) && noEffectLabel() : changeButton(view, 'Edit', () => edit(config)),
+        ],
       },
     ],
   });
   const refresh = live(view, `${route}/configs`, 10_000, [table.element], (/** @type {Config[]} */ configs) => {
-    table.set(configs.sort((a, b) => Number(isOwn(b)) - Number(isOwn(a))));
+    table.set(configs.sort((a, b) => Number(isOwn(b)) - Number(isOwn(a)) || Number(a.noEffect) - Number(b.noEffect)));
   });
 }
 
@@ -177,19 +184,37 @@ function addPartitions(topic, current, done) {
   });
 }
 
-/** @param {string} topic */
-function deleteTopic(topic) {
+/** @param {TopicDetails['afterDeletion']} kept */
+function deletionOutcome(kept) {
+  if (!kept) return 'No backup keeps this topic. All its records are deleted permanently.';
+  const stays = `Its backup stays for ${period(kept.keptMs)}, and millrace restore can bring the topic back.`;
+  return kept.uploadsFirst ? `Its remaining records are uploaded first, if the object store responds. ${stays}` : `${stays} Records that are not uploaded yet are lost.`;
+}
+
+/**
+ * @param {string} topic
+ * @param {TopicDetails['afterDeletion']} kept
+ */
+function deleteTopic(topic, kept) {
+  /** @type {?string} */
+  let note = null;
   const typed = input({ required: true });
   openDialog({
     title: `Delete topic ${topic}`,
     submit: 'Delete',
     danger: true,
-    body: [h('p', {}, 'All its records are deleted permanently.'), field('Type the name to confirm', typed)],
+    body: [h('p', {}, deletionOutcome(kept)), field('Type the name to confirm', typed)],
     action: async () => {
       if (typed.value !== topic) throw new Error('The name does not match.');
-      await call('DELETE', path`topics/${topic}`);
+      ({ note } = await call('DELETE', path`topics/${topic}`));
       return `Deleted topic ${topic}.`;
     },
-    done: () => (location.hash = '#/topics'),
+    done: () => {
+      const leave = () => (location.hash = '#/topics');
+      if (!note) return leave();
+      // A loss must stay on the screen until it is read, and leaving the page closes its dialogs.
+      const { form } = openDialog({ title: `Deleted topic ${topic}`, body: [notice(messageOf(note), 'warn')] });
+      return form.parentElement?.addEventListener('close', leave);
+    },
   });
 }

@@ -4,7 +4,7 @@
 import { call, path } from '../api.js';
 import { openDialog } from '../dialog.js';
 import { h } from '../dom.js';
-import { bytes, plural, sum } from '../format.js';
+import { bytes, period, plural, sum } from '../format.js';
 import { live } from '../live.js';
 import { Table, numbers } from '../table.js';
 import { badge, changeButton, checkbox, emptyState, field, heading, input, link } from '../widgets.js';
@@ -15,9 +15,25 @@ export function topicBadges(topic) {
     topic.leaderless > 0 && badge(`${topic.leaderless} without a leader`, 'bad'),
     topic.underReplicated > 0 && badge(`${topic.underReplicated} under-replicated`, 'warn'),
     topic.internal && badge('Internal'),
-    topic.compacted && badge('Compacted'),
+    topic.readOnly && badge('Read-only', 'warn'),
   ];
 }
+
+/** @param {Topic} topic */
+function cleanupPolicy({ compacted, cleanup }) {
+  return [compacted && 'compact', cleanup?.deletes && 'delete'].filter(Boolean).join(', ') || '–';
+}
+
+/** @param {Topic} topic */
+function retention({ cleanup }) {
+  if (!cleanup) return '–';
+  const { deletes, retentionMs: ms, retentionBytes: size } = cleanup;
+  const limits = deletes ? [ms !== null && period(ms), size !== null && `${bytes(size)} per partition`] : [];
+  return limits.filter(Boolean).join(', ') || 'No limit';
+}
+
+/** @param {Topic} topic */
+const retentionOrder = ({ cleanup }) => cleanup && ((cleanup.deletes ? cleanup.retentionMs : null) ?? Number.MAX_VALUE);
 
 /** @param {View} view */
 export function topicsPage(view) {
@@ -27,10 +43,12 @@ export function topicsPage(view) {
     filter: 'Filter topics',
     tools: [internal.element, totals],
     key: (topic) => topic.name,
-    empty: () => emptyState('No topics', 'Create a topic, or let a producer create one.'),
+    empty: () => emptyState('No topics', 'Create a topic to store records.'),
     columns: [
       { title: 'Name', value: (topic) => topic.name, cell: ({ name }) => link(path`topics/${name}`, name), kind: 'name' },
       { title: '', cell: topicBadges },
+      { title: 'Cleanup', value: cleanupPolicy },
+      { title: 'Retention', value: retentionOrder, cell: retention },
       numbers('Partitions', (topic) => topic.partitions),
       numbers('Replicas', (topic) => topic.replication),
       numbers('Records', (topic) => topic.records),
