@@ -161,13 +161,13 @@ test('an overdue upload and an incomplete restore point stand out', async () => 
   const topics = [{ name: 'late', mode: 'backup', lackingOffsets: 5, ageMs: 900_000, behind: true }];
   const point = { requested: false, complete: false, pendingTopics: [], lostTopics: [], unnamedTopics: 0 };
   const points = [{ ...point, time: 2000, pendingTopics: ['slow'] }, { ...point, time: 1000, lostTopics: ['gone'], unnamedTopics: 2 }];
-  const responses = { backups: { ...(await api('GET', 'backups')), topics }, 'backups/points': { points, deleted: [{ name: 'old', time: 0, keptUntil: null }] } };
+  const responses = { backups: { ...(await api('GET', 'backups')), topics }, 'backups/points': { points, deleted: [{ name: 'old', time: 0, keptUntil: null, loss: 'the store was down' }] } };
   for (const [route, json] of Object.entries(responses)) await page.route(`**/api/${route}`, (request) => request.fulfill({ json }));
   await open('backups');
   await row('late').getByText('Behind').waitFor();
   await row('slow').getByText('Uploading').waitFor();
   await row('gone (lost), 2 more').getByText('Incomplete').waitFor();
-  await row(/^old/).waitFor();
+  await row(/^old/).getByText('the store was down').waitFor();
   await screenshot('backups-incomplete');
   for (const route of Object.keys(responses)) await page.unroute(`**/api/${route}`);
   await open('topics');

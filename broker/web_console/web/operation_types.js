@@ -104,7 +104,7 @@
  * @property {string[]} lostTopics They will never be complete at this point.
  * @property {number} unnamedTopics Further incomplete topics.
  */
-/** @typedef {{name: string, time: number, keptUntil: ?number}} DeletedTopic */
+/** @typedef {{name: string, time: number, keptUntil: ?number, loss: ?string}} DeletedTopic */
 /** @typedef {{points: RestorePoint[], deleted: DeletedTopic[]}} RestorePoints Newest first. */
 
 /**

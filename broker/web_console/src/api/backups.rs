@@ -93,12 +93,19 @@ pub fn points(call: &Call<'_>) -> Result<Value> {
             "time": it.time_ms,
             "requested": it.is_requested,
             "complete": it.is_complete,
+            "pendingTopics": it.pending_topics,
+            "lostTopics": it.lost_topics,
+            "unnamedTopics": it.unnamed_topics,
         })
     });
-    let deleted =
-        found.deleted.iter().rev().map(
-            |it| json!({ "name": it.topic, "time": it.deleted_ms, "keptUntil": it.expiry_ms }),
-        );
+    let deleted = found.deleted.iter().rev().map(|it| {
+        json!({
+            "name": it.topic,
+            "time": it.deleted_ms,
+            "keptUntil": it.expiry_ms,
+            "loss": it.loss,
+        })
+    });
     Ok(json!({ "points": points.collect::<Value>(), "deleted": deleted.collect::<Value>() }))
 }
 

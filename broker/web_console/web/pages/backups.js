@@ -67,6 +67,7 @@ function showRestorePoints(view) {
       { title: 'Topic', value: (topic) => topic.name, kind: 'name' },
       { title: 'Deleted', value: (topic) => topic.time, cell: (topic) => timestamp(topic.time), kind: 'mono' },
       { title: 'Kept until', value: (topic) => topic.keptUntil, cell: (topic) => timestamp(topic.keptUntil ?? -1), kind: 'mono' },
+      { title: 'Loss', value: (topic) => topic.loss ?? '–', kind: 'wrap' },
     ],
   });
   const refresh = live(view, 'backups/points', POINTS_REFRESH_MS, [deleted.element, points.element], (/** @type {RestorePoints} */ found) => {
