@@ -98,10 +98,14 @@ pub fn points(call: &Call<'_>) -> Result<Value> {
             "unnamedTopics": it.unnamed_topics,
         })
     });
-    let deleted =
-        found.deleted.iter().rev().map(
-            |it| json!({ "name": it.topic, "time": it.deleted_ms, "keptUntil": it.expiry_ms, "loss": it.loss }),
-        );
+    let deleted = found.deleted.iter().rev().map(|it| {
+        json!({
+            "name": it.topic,
+            "time": it.deleted_ms,
+            "keptUntil": it.expiry_ms,
+            "loss": it.loss,
+        })
+    });
     Ok(json!({ "points": points.collect::<Value>(), "deleted": deleted.collect::<Value>() }))
 }
 
