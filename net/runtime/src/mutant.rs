@@ -152,6 +152,7 @@ mutants! {
     ReplaySkipsBatches = "replay-skips-batches",
     ReplicasDiffer = "replicas-differ",
     RestoreIgnoresLostMarkers = "restore-ignores-lost-markers",
+    RestorePointCutByTimestamps = "restore-point-cut-by-timestamps",
     RestoreSkipsMissingIndex = "restore-skips-missing-index",
     RestoredAgesTrusted = "restored-ages-trusted",
     RetentionPerReplica = "retention-per-replica",

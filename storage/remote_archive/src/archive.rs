@@ -1,27 +1,30 @@
 //! The objects of one cluster.
 //!
 //! The newest manifest gives the topics, offsets and groups; before format version 12, the catalogs do.
+//! After [`Archive::go_back`] to a restore point, that point is the newest manifest.
 //! The segments come from a listing, because either may be older than the last uploads.
 
 use std::borrow::Cow;
-use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::sync::{Arc, Mutex, PoisonError};
 
+use bytes::Bytes;
 use remote_log::{
-    Aborted, CatalogTopic, ClusterCatalog, CorruptObject, GenerationName, GroupCatalog, Layout,
-    Manifest, ObjectStore, OffsetCatalog, SegmentName, StoreError, TopicCatalog, TopicId,
-    decode_object, encode_object,
+    CatalogTopic, ClusterCatalog, CorruptObject, GenerationName, GroupCatalog, Layout, Manifest,
+    ObjectStore, OffsetCatalog, SegmentName, StoreError, TopicCatalog, TopicId, decode_object,
 };
 use runtime::Mutant;
 
-use crate::backup::Backup;
 use crate::chain::Chain;
 use crate::manifests::Manifests;
 use crate::objects::{ArchiveError, decode, get_all, list};
+use crate::partition::ArchivedPartition;
 use crate::partition_reader::PartitionReader;
-use crate::pieces::{Pieces, index_of};
+use crate::past::{PartitionPoint, Past};
+use crate::pieces::Pieces;
+use crate::point_in_time::first_later;
+use crate::sources::{Source, Sources};
 use crate::uploads::Uploads;
 
 const CLUSTER_PREFIX: &str = "cluster-";
@@ -31,7 +34,7 @@ type ReportedOffsets = BTreeMap<(TopicId, i32), (Range<i64>, i64)>;
 
 /// The objects of one cluster.
 pub struct Archive {
-    store: Arc<dyn ObjectStore>,
+    pub(crate) store: Arc<dyn ObjectStore>,
     directory: String,
     /// What was skipped and not yet reported; `None` if nothing may be skipped.
     skipped: Option<Mutex<Vec<String>>>,
@@ -41,62 +44,12 @@ pub struct Archive {
     unknown_topics: BTreeSet<TopicId>,
     /// Whether the cluster wrote its settings too, so that their absence is a loss.
     had_settings: bool,
+    /// `None` for the latest state.
+    past: Option<Past>,
     /// The cluster's topics and configs.
     pub catalog: TopicCatalog,
     /// Its restore points.
     pub manifests: Manifests,
-}
-
-/// What the bucket has of one partition.
-#[derive(Debug)]
-pub struct ArchivedPartition {
-    /// The topic and index, for messages.
-    pub(crate) name: String,
-    /// The directory of its segments.
-    dir: String,
-    /// The generation of its backup, unless it is read from the segments of tiered storage.
-    generation: Option<GenerationName>,
-    /// If it ends before this offset, compaction may have removed keys that it had then.
-    pub compacted_end: i64,
-    chain: Chain,
-    /// The transactions that are left out, because their markers may be lost.
-    pub(crate) undecided: Vec<Aborted>,
-    /// The first offset that the bucket has, or the log start offset if it has none.
-    pub start_offset: i64,
-    /// The offset after the last uploaded record.
-    pub end_offset: i64,
-    /// The ranges before and after those that the partition held at its last report.
-    pub missing: Vec<Range<i64>>,
-    /// The number of unknown segments that are left out.
-    pub unknown_segments: usize,
-    /// The end of its uploads at that report, or 0.
-    reported_upload_end: i64,
-    /// The approximate size of the uploaded records.
-    pub bytes: u64,
-    /// The largest timestamp in the first block.
-    pub first_timestamp_ms: Option<i64>,
-}
-
-impl ArchivedPartition {
-    /// A checksum of the transactions that are left out and of the generation, if there are any. A
-    /// restore must not continue one with another value, which may have copied the batches of those
-    /// transactions, or records whose tombstones this generation lacks.
-    pub fn omissions(&self) -> Option<u32> {
-        let undecided =
-            (!self.undecided.is_empty()).then(|| record::crc32c(&encode_object(&self.undecided)));
-        let generation = self.generation.map(|name| record::crc32c(name.to_string().as_bytes()));
-        undecided.into_iter().chain(generation).reduce(|one, other| one ^ other)
-    }
-
-    /// The number of uploads whose index was rebuilt from their records.
-    pub fn rebuilt_indexes(&self) -> usize {
-        let rebuilt = self.chain.runs.iter().filter(|run| run.rebuilt.is_some());
-        rebuilt.map(|run| run.name).collect::<BTreeSet<_>>().len()
-    }
-
-    pub(crate) fn describe(&self, offsets: &Range<i64>) -> String {
-        format!("offsets {} to {} of {}", offsets.start, offsets.end - 1, self.name)
-    }
 }
 
 impl Archive {
@@ -124,9 +77,26 @@ impl Archive {
             reads_unknown: false,
             unknown_topics: BTreeSet::new(),
             had_settings,
+            past: None,
             catalog,
             manifests,
         })
+    }
+
+    /// Selects an earlier state. If `until_ms` is the time of a restore point, the topics, configs,
+    /// offsets and groups become those of the point. Otherwise partitions begin where they did then.
+    /// [`PointInTime::cut`](crate::PointInTime::cut) completes either.
+    pub fn go_back(&mut self, until_ms: i64) -> Result<(), ArchiveError> {
+        self.past = Past::find(&mut self.manifests, until_ms)?;
+        if let Some(point) = self.manifests.newest.as_ref().filter(|_| self.is_at_point()) {
+            self.catalog = TopicCatalog { written_ms: until_ms, ..point.catalog.clone() };
+        }
+        Ok(())
+    }
+
+    /// Whether [`Archive::go_back`] has found a restore point.
+    pub fn is_at_point(&self) -> bool {
+        matches!(self.past, Some(Past::Point { .. }))
     }
 
     /// Skips what is lost from now on.
@@ -147,7 +117,7 @@ impl Archive {
         let ids = names.iter().filter_map(|name| Layout::parse_topic(name));
         for id in ids.filter(|id| !known.contains(id)) {
             let key = layout.saved_topic(id);
-            let parse = |bytes: bytes::Bytes| decode_object::<CatalogTopic>(&bytes);
+            let parse = |bytes: Bytes| decode_object::<CatalogTopic>(&bytes);
             match decode(&key, self.store.get(&key, None), parse) {
                 Ok(mut topic) => {
                     if self.catalog.topics.iter().any(|other| other.name == topic.name) {
@@ -211,23 +181,7 @@ impl Archive {
         partition: &'a ArchivedPartition,
         offset: i64,
     ) -> Pieces<'a> {
-        Pieces::new(&*self.store, &partition.dir, &partition.chain, offset)
-    }
-
-    /// The first offset of the first block that has a timestamp after `ms`.
-    pub(crate) fn first_block_after(
-        &self,
-        partition: &ArchivedPartition,
-        ms: i64,
-    ) -> Result<Option<i64>, ArchiveError> {
-        for run in &partition.chain.runs {
-            let index = index_of(&*self.store, &partition.dir, run)?;
-            let mut blocks = index.block_of(run.offsets.start)..index.block_of(run.offsets.end);
-            if let Some(nth) = blocks.find(|nth| index.blocks[*nth].max_timestamp > ms) {
-                return Ok(Some(index.offsets_of(nth).start.max(run.offsets.start)));
-            }
-        }
-        Ok(None)
+        Pieces::new(&*self.store, &partition.chain, offset)
     }
 
     /// The ACLs, roles, quotas, users and broker configs; `None` for a cluster before format version 9,
@@ -297,36 +251,41 @@ impl Archive {
             // The catalogs say nothing about another history.
             let report = offsets.get(&(topic.id, index)).filter(|_| !self.reads_unknown);
             let (reported, reported_upload_end) = report.cloned().unwrap_or_default();
-            let examine = |dir: &str, mut names: Vec<SegmentName>| {
-                names.retain(|name| name.end_offset > reported.start);
-                Uploads::examine(store, dir, &names, reported.start)
+            let sources = Sources {
+                store,
+                dir: &dir,
+                segments,
+                generations,
+                log_start: reported.start,
+                reported_upload_end,
+                is_compacted,
             };
-            let tiered = examine(&dir, segments)?;
-            // A topic has both for a while after tiering is turned on or off.
-            let mut backups =
-                Backup::candidates(store, &dir, &generations, reported_upload_end, is_compacted)?;
-            backups.retain(|it| it.end_offset > tiered.chain.end_offset);
-            let examined =
-                backups.into_iter().map(|it| Ok((examine(&it.dir, it.segments.clone())?, it)));
-            let examined = examined.collect::<Result<Vec<_>, ArchiveError>>()?;
-            let best = examined.into_iter().min_by_key(|it| Reverse(it.0.chain.offset_count()));
-            let (generation, compacted_end) =
-                best.as_ref().map(|(_, it)| (it.name, it.note.compacted_end)).unzip();
-            let (uploads, dir) = best.map_or((tiered, dir), |(uploads, it)| (uploads, it.dir));
+            let (Source { dir, generation, compacted_end, uploads }, start) =
+                self.choose(&sources, (topic.id, index), &reported)?;
             let Uploads { start_offset, chain, undecided, bytes, first_timestamp_ms } = uploads;
             // A partition that was recreated keeps its old backup until it gets records.
             let is_empty = report.is_some() && reported.end == 0;
             let log_start =
                 if self.reads_unknown || is_empty { start_offset } else { reported.start };
-            let missing = [log_start..start_offset, chain.end_offset..reported.end];
-            let partition = ArchivedPartition {
+            let missing = [log_start..start_offset, chain.end_offset.max(log_start)..reported.end];
+            let absent = std::iter::once(start..start_offset).chain(chain.lost.iter().cloned());
+            let absent = absent.chain(std::iter::once(chain.end_offset..reported.start));
+            let expired = absent.map(|it| it.start..it.end.min(reported.start));
+            let newest = self.manifests.newest.as_ref();
+            let entry = newest.and_then(|it| it.partition(topic.id, index)).copied();
+            let past = self.past.as_ref();
+            let mut partition = ArchivedPartition {
                 name: format!("{}-{index}", topic.name),
                 dir,
                 generation,
-                compacted_end: compacted_end.unwrap_or(0),
+                compacted_end,
+                point: past.and_then(|it| it.point((topic.id, index), entry.unwrap_or_default())),
+                decided: None,
+                late_markers: Vec::new(),
                 undecided,
                 start_offset,
                 end_offset: chain.end_offset,
+                expired: expired.filter(|range| !range.is_empty()).collect(),
                 chain,
                 missing: missing.into_iter().filter(|range| !range.is_empty()).collect(),
                 unknown_segments,
@@ -334,9 +293,62 @@ impl Archive {
                 bytes,
                 first_timestamp_ms,
             };
-            self.skip_known_losses(&partition).map(|()| partition)
+            let end = if self.is_at_point() { reported.end } else { i64::MAX };
+            self.end_at_point(&mut partition)?;
+            self.skip_known_losses(&partition, reported.start..end).map(|()| partition)
         };
         (0..topic.partitions).map(partition).collect()
+    }
+
+    /// The source of the selected state, and the log start offset of that state.
+    fn choose(
+        &self,
+        sources: &Sources<'_>,
+        (topic, index): (TopicId, i32),
+        reported: &Range<i64>,
+    ) -> Result<(Source, i64), ArchiveError> {
+        let (store, start) = (&*self.store, reported.start);
+        match &self.past {
+            None => Ok((sources.latest()?, start)),
+            Some(Past::Point { .. }) => Ok((sources.earlier(start, |_| Ok(reported.end))?, start)),
+            Some(Past::Time { until_ms, earlier }) => {
+                let start =
+                    earlier.partition(topic, index).map_or(0, |it| it.start_offset).min(start);
+                let end_of = |chain: &Chain| {
+                    Ok(first_later(store, chain, *until_ms)?.unwrap_or(chain.end_offset))
+                };
+                Ok((sources.earlier(start, end_of)?, start))
+            }
+        }
+    }
+
+    /// Gives a partition the offsets of the restore point. All that an uploaded one lacks is a loss.
+    fn end_at_point(&self, partition: &mut ArchivedPartition) -> Result<(), ArchiveError> {
+        let Some(PartitionPoint { then, is_forked, .. }) = partition.point else { return Ok(()) };
+        let end = then.end_offset;
+        partition.start_offset = partition.start_offset.min(end);
+        partition.end_at(partition.end_offset.min(end));
+        partition.undecided.retain(|it| it.first_offset < end);
+        let missing = [then.start_offset..partition.start_offset, partition.end_offset..end];
+        partition.missing = missing.into_iter().filter(|range| !range.is_empty()).collect();
+        if partition.start_offset == partition.end_offset {
+            partition.compacted_end = 0;
+        }
+        if !then.is_uploaded {
+            return Ok(());
+        }
+        let defects = [
+            (!then.is_confirmed).then_some(ArchiveError::Unconfirmed),
+            is_forked.then_some(ArchiveError::Forked),
+            (end < partition.compacted_end).then_some(ArchiveError::Compacted),
+        ];
+        for error in defects.into_iter().flatten() {
+            self.skip(format!("{} as it was at that time", partition.name), error)?;
+        }
+        std::mem::take(&mut partition.missing).iter().try_for_each(|offsets| {
+            let error = ArchiveError::Lost { dir: partition.dir.clone() };
+            self.skip(partition.describe(offsets), error)
+        })
     }
 
     /// Treats those `missing` offsets of a tiered or backed-up partition as lost that the bucket once had: the
@@ -365,19 +377,22 @@ impl Archive {
     }
 
     /// Covers what shows without reading the records, so that a restore stops before it begins.
-    fn skip_known_losses(&self, partition: &ArchivedPartition) -> Result<(), ArchiveError> {
-        let ArchivedPartition { name, dir, chain, undecided, .. } = partition;
-        for offsets in chain.lost.iter().filter(|_| !Mutant::RestoreSkipsMissingIndex.is_on()) {
-            self.skip(partition.describe(offsets), ArchiveError::Lost { dir: dir.clone() })?;
+    fn skip_known_losses(
+        &self,
+        partition: &ArchivedPartition,
+        needed: Range<i64>,
+    ) -> Result<(), ArchiveError> {
+        let ArchivedPartition { dir, chain, undecided, .. } = partition;
+        for lost in chain.lost.iter().filter(|_| !Mutant::RestoreSkipsMissingIndex.is_on()) {
+            let offsets = lost.start.max(needed.start)..lost.end.min(needed.end);
+            if !offsets.is_empty() {
+                self.skip(partition.describe(&offsets), ArchiveError::Lost { dir: dir.clone() })?;
+            }
         }
-        undecided.iter().try_for_each(
-            |&Aborted { producer_id, first_offset, last_offset, .. }| {
-                let what = format!(
-                    "the transaction of producer {producer_id} from offset {first_offset} of {name}"
-                );
-                self.skip(what, ArchiveError::Undecided { offset: last_offset })
-            },
-        )
+        undecided.iter().try_for_each(|it| {
+            let what = partition.describe_transaction(it.producer_id, it.first_offset);
+            self.skip(what, ArchiveError::Undecided { offset: it.last_offset })
+        })
     }
 
     fn read_all<T>(

@@ -47,7 +47,7 @@ impl Backup {
 
     /// An upload after the last index counts only if a catalog shows that it had one: its leader may
     /// have cancelled it because it lacks tombstones.
-    fn read(
+    pub fn read(
         store: &dyn ObjectStore,
         dir: String,
         name: GenerationName,

@@ -13,19 +13,33 @@ use remote_log::{SegmentIndex, SegmentName};
 /// Consecutive offsets whose records one upload holds.
 #[derive(Clone, Debug)]
 pub(crate) struct Run {
+    /// The directory of the remote segments, or of a generation.
+    pub dir: Arc<str>,
     pub name: SegmentName,
     pub offsets: Range<i64>,
     /// The index, if the bucket has no valid one.
     pub rebuilt: Option<Arc<SegmentIndex>>,
+    /// That of the [`BackupNote`](remote_log::BackupNote) in its index.
+    pub compacted_end: Option<i64>,
 }
 
 impl Run {
     /// The runs between the lost blocks of an index.
-    pub fn all_of(index: &SegmentIndex, rebuilt: Option<&Arc<SegmentIndex>>) -> Vec<Run> {
+    pub fn all_of(
+        dir: &Arc<str>,
+        index: &SegmentIndex,
+        rebuilt: Option<&Arc<SegmentIndex>>,
+    ) -> Vec<Run> {
         let (name, mut start) = (index.name, index.name.base_offset);
         let stops = index.lost().chain(std::iter::once(name.end_offset..name.end_offset));
         let before = |stop: Range<i64>| std::mem::replace(&mut start, stop.end)..stop.start;
-        let run = |offsets| Run { name, offsets, rebuilt: rebuilt.cloned() };
+        let run = |offsets| Run {
+            dir: dir.clone(),
+            name,
+            offsets,
+            rebuilt: rebuilt.cloned(),
+            compacted_end: None,
+        };
         stops.map(before).filter(|offsets| !offsets.is_empty()).map(run).collect()
     }
 
@@ -37,7 +51,7 @@ impl Run {
 }
 
 /// Runs that follow each other, with the gaps between them.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct Chain {
     pub runs: Vec<Run>,
     pub lost: Vec<Range<i64>>,
@@ -92,6 +106,8 @@ mod tests {
             name: SegmentName { base_offset, end_offset, leader_epoch, id: 0 },
             offsets: base_offset..end_offset,
             rebuilt: None,
+            dir: "d".into(),
+            compacted_end: None,
         };
         let chain = Chain::of(uploads.iter().map(run).collect(), uploaded);
         let taken = Vec::from_iter(chain.runs.iter().map(|it| (&it.offsets, it.name.leader_epoch)));

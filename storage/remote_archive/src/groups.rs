@@ -8,8 +8,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use record::EndTxnMarker;
 use remote_log::{CatalogOffset, Manifest, ManifestPartition, TopicId};
 
-use crate::archive::{Archive, ArchivedPartition};
+use crate::archive::Archive;
 use crate::objects::ArchiveError;
+use crate::partition::ArchivedPartition;
 use crate::pieces::Piece;
 use crate::point_in_time::PointInTime;
 
@@ -125,7 +126,7 @@ fn is_restored(
         return Ok(false);
     }
     for (then, restored) in pairs.into_iter().filter(|(it, _)| it.stable_offset < it.end_offset) {
-        if !has_markers(archive, then, restored)? {
+        if restored.decided != Some(*then) && !has_markers(archive, then, restored)? {
             return Ok(false);
         }
     }

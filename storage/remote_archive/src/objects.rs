@@ -42,11 +42,17 @@ pub enum ArchiveError {
         offset: i64,
     },
     /// Records of that time may have been replaced by later ones.
-    #[error("it was compacted up to offset {offset} before its upload, so it may lack keys")]
-    Compacted {
-        /// The first offset at which the partition is known to be whole.
-        offset: i64,
-    },
+    #[error("the store has it only after a later compaction, so it may lack keys")]
+    Compacted,
+    /// The restore point has the offsets of an earlier one.
+    #[error("its leader did not report its offsets for this restore point")]
+    Unconfirmed,
+    /// The store may have other records at the offsets of the restore point.
+    #[error("it lost records after this restore point, and has used their offsets again")]
+    Forked,
+    /// It is unknown whether a transaction committed before the restore point.
+    #[error("it was open at this restore point, and the store lacks its marker")]
+    MarkerMissing,
     /// Records cannot be restored, and may not be skipped.
     #[error("cannot restore {what}: {source}")]
     DataLoss {

@@ -10,8 +10,9 @@ use std::ops::Range;
 use bytes::Bytes;
 use runtime::Mutant;
 
-use crate::archive::{Archive, ArchivedPartition};
+use crate::archive::Archive;
 use crate::objects::ArchiveError;
+use crate::partition::ArchivedPartition;
 use crate::pieces::{Batch, Piece, Pieces};
 use crate::transactions::OpenTransactions;
 
@@ -24,6 +25,8 @@ pub struct PartitionReader<'a> {
     open: Option<OpenTransactions>,
     /// The markers for the last lost offsets.
     markers: BTreeMap<i64, Bytes>,
+    /// The markers that follow the partition's end.
+    late_markers: &'a [Bytes],
     /// Batches that end before this offset are not returned.
     offset: i64,
 }
@@ -34,11 +37,18 @@ impl<'a> PartitionReader<'a> {
         let is_tracking = offset == partition.start_offset && archive.allows_data_loss();
         let (pieces, open) =
             (archive.pieces(partition, offset), is_tracking.then(Default::default));
-        PartitionReader { archive, partition, pieces, open, markers: BTreeMap::new(), offset }
+        let restored = (offset - partition.end_offset).max(0) as usize;
+        let late_markers = partition.late_markers.get(restored..).unwrap_or_default();
+        let markers = BTreeMap::new();
+        PartitionReader { archive, partition, pieces, open, markers, late_markers, offset }
     }
 
     /// The next batch, or `None` after the last.
     pub fn next_batch(&mut self) -> Result<Option<Bytes>, ArchiveError> {
+        Ok(self.next_before_end()?.or_else(|| self.late_markers.split_off_first().cloned()))
+    }
+
+    fn next_before_end(&mut self) -> Result<Option<Bytes>, ArchiveError> {
         while self.offset < self.partition.end_offset {
             let (end, bytes) = match self.markers.pop_first() {
                 Some((offset, marker)) => (offset + 1, marker),

@@ -54,7 +54,6 @@ struct Wanted {
 
 pub(crate) struct Pieces<'a> {
     store: &'a dyn ObjectStore,
-    dir: &'a str,
     /// The runs whose index is not read yet.
     runs: &'a [Run],
     end_offset: i64,
@@ -68,19 +67,10 @@ pub(crate) struct Pieces<'a> {
 
 impl<'a> Pieces<'a> {
     /// Begins at the batch that holds `offset`.
-    pub fn new(store: &'a dyn ObjectStore, dir: &'a str, chain: &'a Chain, offset: i64) -> Self {
+    pub fn new(store: &'a dyn ObjectStore, chain: &'a Chain, offset: i64) -> Self {
         let runs = &chain.runs[chain.runs.partition_point(|run| run.offsets.end <= offset)..];
         let (wanted, requested, current) = Default::default();
-        Pieces {
-            store,
-            dir,
-            runs,
-            end_offset: chain.end_offset,
-            wanted,
-            requested,
-            current,
-            offset,
-        }
+        Pieces { store, runs, end_offset: chain.end_offset, wanted, requested, current, offset }
     }
 
     /// The offset after the last piece.
@@ -139,12 +129,11 @@ impl<'a> Pieces<'a> {
                 continue;
             }
             let Some(run) = self.runs.split_off_first() else { break };
-            let (index, start) =
-                (index_of(self.store, self.dir, run)?, run.offsets.start.max(self.offset));
+            let (index, start) = (index_of(self.store, run)?, run.offsets.start.max(self.offset));
             for nth in index.block_of(start)..index.block_of(run.offsets.end) {
                 let (offsets, part) = (index.offsets_of(nth), index.blocks[nth].part);
                 let (offsets, key) =
-                    (offsets.start.max(start)..offsets.end, run.name.part_key(self.dir, part));
+                    (offsets.start.max(start)..offsets.end, run.name.part_key(&run.dir, part));
                 self.wanted.push_back(Wanted { index: index.clone(), nth, offsets, key });
             }
         }
@@ -154,13 +143,12 @@ impl<'a> Pieces<'a> {
 
 pub(crate) fn index_of(
     store: &dyn ObjectStore,
-    dir: &str,
     run: &Run,
 ) -> Result<Arc<SegmentIndex>, ArchiveError> {
     if let Some(index) = &run.rebuilt {
         return Ok(index.clone());
     }
-    let key = run.name.index_key(dir);
+    let key = run.name.index_key(&run.dir);
     let parse = |bytes: Bytes| SegmentIndex::decode(&bytes, run.name).map(Arc::new);
     decode(&key, store.get(&key, None), parse)
 }

@@ -10,6 +10,8 @@ use remote_log::*;
 
 use crate::{Archive, ArchiveError, RestoredGroups};
 
+mod earlier_states;
+
 const TOPIC: TopicId = [1; 16];
 
 #[derive(Clone, Debug, Default)]
@@ -48,7 +50,7 @@ impl ObjectStore for Bucket {
 }
 
 /// `.` is a plain batch, and `a` to `c` are those of three producers; `A` to `C` commit their
-/// transactions, and `1` to `3` abort them.
+/// transactions, and `1` to `3` abort them. Only the markers of `c` have a timestamp after 0.
 fn batch(offset: i64, kind: char) -> Bytes {
     let producer_id = "aA1bB2cC3.".find(kind).unwrap() as i64 / 3;
     let mut bytes = if kind.is_lowercase() || kind == '.' {
@@ -58,7 +60,7 @@ fn batch(offset: i64, kind: char) -> Bytes {
         data.finish().unwrap().to_vec()
     } else {
         let marker = EndTxnMarker { commit: kind.is_uppercase(), coordinator_epoch: 0 };
-        marker.batch(producer_id, 0, 0).unwrap()
+        marker.batch(producer_id, 0, if producer_id == 2 { 100 } else { 0 }).unwrap()
     };
     record::stamp(&mut bytes, offset, 0);
     bytes.into()

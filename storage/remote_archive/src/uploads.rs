@@ -8,8 +8,8 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use remote_log::{
-    Aborted, IndexRebuild, ObjectStore, Outcomes, Part, SegmentIndex, SegmentName, StoreError,
-    part_numbers,
+    Aborted, BackupNote, IndexRebuild, ObjectStore, Outcomes, Part, SegmentIndex, SegmentName,
+    StoreError, part_numbers,
 };
 use runtime::Mutant;
 
@@ -20,7 +20,11 @@ use crate::pieces::{Piece, Pieces};
 /// The size of the blocks of a rebuilt index.
 const BLOCK_BYTES: usize = 1 << 20;
 
+/// The sizes of objects, by key.
+pub(crate) type Sizes = BTreeMap<String, u64>;
+
 /// What the bucket holds of a partition.
+#[derive(Clone)]
 pub(crate) struct Uploads {
     pub start_offset: i64,
     pub chain: Chain,
@@ -54,29 +58,38 @@ impl Summary {
 }
 
 impl Uploads {
-    /// Examines the uploads `names` in `dir`, from the reported log start offset on.
+    /// Examines the uploads `names` in `dir`, from the reported log start offset on. With the `sizes`
+    /// of their objects, a missing part shows before it is read.
     pub fn examine(
         store: &dyn ObjectStore,
         dir: &str,
         names: &[SegmentName],
         log_start: i64,
+        sizes: Option<&Sizes>,
     ) -> Result<Uploads, ArchiveError> {
         let bases = || names.iter().map(|name| name.base_offset.max(log_start));
         let mut uploaded = bases().min().unwrap_or(log_start)..bases().max().unwrap_or(log_start);
         let (mut runs, mut unindexed, mut summaries) = (Vec::new(), Vec::new(), BTreeMap::new());
-        let overlapping = overlapping(names);
+        let (overlapping, shared_dir) = (overlapping(names), Arc::from(dir));
         let keys: Vec<_> = names.iter().map(|name| name.index_key(dir)).collect();
         for (&name, (key, response)) in names.iter().zip(get_all(store, &keys)) {
-            let index = decode(key, response, |bytes| SegmentIndex::decode(&bytes, name));
+            let index = decode(key, response, |bytes| {
+                Ok((SegmentIndex::decode(&bytes, name)?, BackupNote::decode(&bytes, name).ok()))
+            });
             if !matches!(index, Err(ArchiveError::Store { source: StoreError::NotFound, .. })) {
                 uploaded.end = uploaded.end.max(name.end_offset);
             }
             match index {
-                Ok(mut index) => {
-                    if overlapping.contains(&name) {
-                        lose_deleted_parts(store, dir, &mut index)?;
+                Ok((mut index, note)) => {
+                    // An upload may have finished since that listing.
+                    if let Some(sizes) = sizes.filter(|it| it.contains_key(key)) {
+                        lose_deleted_parts(dir, &mut index, sizes);
+                    } else if overlapping.contains(&name) {
+                        lose_deleted_parts(dir, &mut index, &sizes_below(store, &name.dir(dir))?);
                     }
-                    runs.extend(Run::all_of(&index, None));
+                    let compacted_end = note.map(|it| it.compacted_end);
+                    let own = Run::all_of(&shared_dir, &index, None).into_iter();
+                    runs.extend(own.map(|run| Run { compacted_end, ..run }));
                     summaries.insert(name, Summary::of(&index));
                 }
                 Err(error) if error.is_data_loss() => unindexed.push(name),
@@ -87,11 +100,11 @@ impl Uploads {
         unindexed.retain(|name| indexed.lacks_any(name.base_offset..name.end_offset));
         for name in unindexed.into_iter().filter(|_| !Mutant::RestoreSkipsMissingIndex.is_on()) {
             let index = Arc::new(rebuild(store, dir, name)?);
-            runs.extend(Run::all_of(&index, Some(&index)));
+            runs.extend(Run::all_of(&shared_dir, &index, Some(&index)));
             summaries.insert(name, Summary::of(&index));
         }
         let mut chain = Chain::of(runs, uploaded.clone());
-        let undecided = decide(store, dir, &mut chain, &summaries)?;
+        let undecided = decide(store, &mut chain, &summaries)?;
         let mut used: Vec<_> = chain.runs.iter().map(|run| run.name).collect();
         used.dedup();
         Ok(Uploads {
@@ -118,21 +131,18 @@ fn overlapping(names: &[SegmentName]) -> BTreeSet<SegmentName> {
 
 /// Keeps an orphan that was being deleted, or an upload with a missing or truncated part, from taking
 /// the place of a whole one.
-fn lose_deleted_parts(
-    store: &dyn ObjectStore,
-    dir: &str,
-    index: &mut SegmentIndex,
-) -> Result<(), ArchiveError> {
-    let (name, own_dir) = (index.name, index.name.dir(dir));
-    let objects = wait(&own_dir, store.list_objects(&own_dir))?.into_iter();
-    let sizes =
-        BTreeMap::from_iter(objects.map(|(key, bytes)| (format!("{own_dir}/{key}"), bytes)));
+fn lose_deleted_parts(dir: &str, index: &mut SegmentIndex, sizes: &Sizes) {
     for block in &mut index.blocks {
-        if sizes.get(&name.part_key(dir, block.part)).is_none_or(|it| *it < block.range().end) {
+        let size = sizes.get(&index.name.part_key(dir, block.part));
+        if size.is_none_or(|it| *it < block.range().end) {
             block.bytes = 0;
         }
     }
-    Ok(())
+}
+
+pub(crate) fn sizes_below(store: &dyn ObjectStore, dir: &str) -> Result<Sizes, ArchiveError> {
+    let objects = wait(dir, store.list_objects(dir))?.into_iter();
+    Ok(objects.map(|(key, bytes)| (format!("{dir}/{key}"), bytes)).collect())
 }
 
 /// The index according to the segment's own parts. Transactions that go on are undecided.
@@ -156,16 +166,15 @@ fn rebuild(
 /// remain undecided, except those that are open at the end, which the promotion aborts.
 fn decide(
     store: &dyn ObjectStore,
-    dir: &str,
     chain: &mut Chain,
     summaries: &BTreeMap<SegmentName, Summary>,
 ) -> Result<Vec<Aborted>, ArchiveError> {
     let mut undecided = Vec::new();
     for nth in 0..chain.runs.len() {
-        let Run { name, offsets, rebuilt } = chain.runs[nth].clone();
+        let Run { name, offsets, rebuilt, .. } = chain.runs[nth].clone();
         let mut own = summaries[&name].undecided.clone();
         if let Some(index) = rebuilt.filter(|_| !own.is_empty()) {
-            let aborted = scan(Pieces::new(store, dir, chain, offsets.start), offsets.clone())?;
+            let aborted = scan(Pieces::new(store, chain, offsets.start), offsets.clone())?;
             own = aborted.iter().copied().filter(Aborted::is_undecided).collect();
             chain.runs[nth].rebuilt = Some(Arc::new(SegmentIndex { aborted, ..(*index).clone() }));
         }

@@ -10,7 +10,7 @@ use super::tiers::*;
 use crate::node::records::{self, create};
 use crate::node::{Node, eventually};
 
-fn report(node: &Node, words: &[&str]) -> Value {
+pub fn report(node: &Node, words: &[&str]) -> Value {
     let words = [words, &["-o", "json", "-b", &node.address]].concat();
     serde_json::from_slice(&crate::security::site::millrace(&words, "").stdout).unwrap()
 }
@@ -180,12 +180,16 @@ fn a_second_deleted_topic_neither_hides_the_first_nor_shares_its_purge() {
 
 #[test]
 fn a_group_is_named_if_the_input_that_it_must_repeat_is_deleted() {
-    let site = Site::new();
-    let (node, time) = backed_up(&site);
+    let site = super::point_in_time::site_with_grace_period();
+    let (node, _) = backed_up(&site);
+    create(&node, "out", 1, &RARELY);
+    records::write(&node, "out", 0, 4, 10);
+    let time = report(&node, &["backup", "now"])["time"].as_str().unwrap().to_owned();
+    records::write(&node, "out", 0, 4, 10);
     commit(&node, "job", 8);
     succeeds(&node, &["topic", "trim", "t", "--before", "8"]);
-    succeeds(&node, &["backup", "now"]);
-    for (flags, is_named) in [(&["--until", &time][..], true), (&[], false)] {
+    succeeds(&node, &["backup", "now", "--topic", "t"]);
+    for (flags, is_named) in [(&["--until", &time][..], false), (&[], true)] {
         let output = succeeds(&node, &[&["restore", &site.url(), "--verify"], flags].concat());
         assert_eq!(output.contains("group job may skip input"), is_named, "{output}");
     }

@@ -5,12 +5,13 @@ use std::process::{Command, Stdio};
 use client::{Isolation, Start};
 use record::BatchBuilder;
 
-use super::backup::{RARELY, restored};
+use super::backup::{RARELY, restored, write_and_back_up};
+use super::manifests::report;
 use super::site::{Site, succeeds};
 use super::tiers::*;
 use crate::node::process::binary;
 use crate::node::records::{self, create};
-use crate::node::requests::{delete_records, produce};
+use crate::node::requests::{alter_topic, delete_records, produce};
 use crate::node::segments::now_ms;
 use crate::node::{Node, eventually};
 use crate::share_groups::transactions::Producer;
@@ -97,15 +98,96 @@ fn a_restore_that_is_killed_gives_the_same_result_when_it_is_run_again() {
     assert_eq!(new.client().access().quotas().unwrap().len(), 1);
 }
 
+/// A site whose store keeps deleted records.
+pub fn site_with_grace_period() -> Site {
+    let mut site = Site::new();
+    site.settings.retain(|it| !it.starts_with("millrace.backup.deleted.retention.ms"));
+    site
+}
+
+/// Makes a restore point, and returns its time.
+fn make_point(node: &Node) -> String {
+    report(node, &["backup", "now"])["time"].as_str().unwrap().to_owned()
+}
+
 #[test]
-fn a_restore_to_a_time_before_the_log_start_warns() {
+fn a_restore_point_ignores_timestamps_and_any_other_time_reports_what_it_leaves_out() {
     let site = Site::new();
     let (node, _log) = site.start("lost");
     create(&node, "t", 1, &RARELY);
-    write(&mut node.connect(), 0..4);
-    delete_records(&mut node.connect(), "t", [0], 2, 30_000);
-    succeeds(&node, &["backup", "now"]);
+    write(&mut node.connect(), 0..2);
+    let mut fast = BatchBuilder::new();
+    for timestamp in [now_ms() + 600_000, 5] {
+        fast.push(timestamp, None, Some(b"v"), &[]).unwrap();
+    }
+    assert_eq!(produce(&mut node.connect(), "t", [0], fast.finish().unwrap()), [0]);
+    write(&mut node.connect(), 4..7);
+    let point = make_point(&node);
+    write_and_back_up(&node, 7..9);
     node.kill();
-    let (_new, output) = restored(&site, "new", &["--until", "@1"]);
-    assert!(output.contains("t: 1 partition(s) are restored empty"), "{output}");
+
+    let (new, output) = restored(&site, "point", &["--until", &point]);
+    assert_eq!(read(&new.address), Vec::from_iter(0..7));
+    assert!(!output.contains("left out"), "{output}");
+    let (new, output) = restored(&site, "time", &["--until", &format!("@{}", now_ms() + 60_000)]);
+    assert_eq!(read(&new.address), [0, 1]);
+    for line in
+        ["t-0: offsets 2 to 8 are left out: 7 record(s), of which 6", "exactly, pass --until"]
+    {
+        assert!(output.contains(line), "{output}");
+    }
+}
+
+#[test]
+fn a_restore_point_has_its_own_topics_configs_and_start_offsets() {
+    for tiering in ["false", "true"] {
+        let site = site_with_grace_period();
+        let (node, _log) = site.start("lost");
+        create(&node, "t", 1, &[RARELY[0], RARELY[1], (config::TIERING_KEY, tiering)]);
+        create(&node, "gone", 2, &RARELY);
+        write(&mut node.connect(), 0..4);
+        let point = make_point(&node);
+        write_and_back_up(&node, 4..6);
+        let before_trim = format!("@{}", now_ms());
+        // It dates the next point after that time.
+        succeeds(&node, &["backup", "now"]);
+        delete_records(&mut node.connect(), "t", [0], 5, 30_000);
+        alter_topic(&node, "t", "max.message.bytes", Some("54321"));
+        node.client().delete_topic("gone").unwrap();
+        create(&node, "young", 1, &RARELY);
+        succeeds(&node, &["backup", "now"]);
+        node.kill();
+
+        let (then, _) = restored(&site, "point", &["--until", &point]);
+        assert_eq!(read(&then.address), Vec::from_iter(0..4));
+        assert_eq!(then.client().describe_topic("gone").unwrap().partitions.len(), 2);
+        assert!(then.client().describe_topic("young").is_err());
+        assert!(!succeeds(&then, &["topic", "describe", "t"]).contains("54321"));
+        let (time, _) = restored(&site, "time", &["--until", &before_trim]);
+        assert_eq!(read(&time.address), Vec::from_iter(0..6));
+        let (latest, _) = restored(&site, "latest", &[]);
+        assert_eq!(read(&latest.address), [5]);
+        assert!(succeeds(&latest, &["topic", "describe", "t"]).contains("54321"));
+    }
+}
+
+#[test]
+fn a_restore_point_that_is_not_whole_stops_before_it_creates_a_topic() {
+    let site = Site::new();
+    let (node, _log) = site.start("lost");
+    create(&node, "t", 1, &RARELY);
+    write_and_back_up(&node, 0..2);
+    let first = logs(&site.path("bucket"));
+    write(&mut node.connect(), 2..4);
+    let point = make_point(&node);
+    node.kill();
+    first.iter().for_each(|part| std::fs::remove_file(part).unwrap());
+
+    let (new, url) = (Node::start(&site.path("new"), 1, &PROMPT), site.url());
+    let (is_ok, output) = millrace(&new, &["restore", &url, "--until", &point]);
+    assert!(!is_ok && output.contains("cannot restore offsets 0 to 1 of t-0"), "{output}");
+    assert!(new.client().describe_topic("t").is_err());
+    let output = succeeds(&new, &["restore", &url, "--until", &point, "--allow-data-loss"]);
+    assert!(output.contains("skipped offsets 0 to 1 of t-0"), "{output}");
+    assert_eq!(read(&new.address), [2, 3]);
 }

@@ -74,6 +74,7 @@ fn restore(args: &RestoreArgs) -> Result<(), Box<dyn Error>> {
     if args.list {
         return list(&archive, args.load.wants_json());
     }
+    super::until::go_back(&mut archive, &args.selection)?;
     let allow_data_loss = args.selection.allow_data_loss || args.verify;
     let selection = Selection { allow_data_loss, ..args.selection.clone() };
     let settings = selection
@@ -86,10 +87,7 @@ fn restore(args: &RestoreArgs) -> Result<(), Box<dyn Error>> {
             settings.check(&mut args.load.client().map_err(|error| format!("{error:#}"))?)?;
         }
     }
-    if let Some(ms) = selection.until {
-        cli::note(&format!("partitions end at {}", cli::show_time(ms)));
-    }
-    if !selection.unknown_segments {
+    if !selection.unknown_segments && !archive.is_at_point() {
         revive_topics(&mut archive, &selection, target)?.iter().for_each(|line| cli::note(line));
     }
     let source = BucketSource::open(archive, &selection, settings)?;

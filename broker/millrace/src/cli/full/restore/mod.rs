@@ -10,6 +10,7 @@ mod origin;
 mod selection;
 mod settings;
 mod source;
+mod until;
 mod verify;
 
 pub(super) use command::{RestoreArgs, run};

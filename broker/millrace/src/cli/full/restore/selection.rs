@@ -32,8 +32,8 @@ pub(super) struct Selection {
     /// Restore the segments and topics that the cluster reported as unknown, instead of its own.
     #[arg(long)]
     pub unknown_segments: bool,
-    /// End each partition before its first batch with a later timestamp; 2026-01-31T12:00:00Z or
-    /// @MILLISECONDS.
+    /// Restore the restore point of this time, or else end each partition before its first batch with
+    /// a later timestamp; 2026-01-31T12:00:00.412Z or @MILLISECONDS.
     #[arg(long, value_name = "TIME", value_parser = cli::parse_instant)]
     pub until: Option<i64>,
     /// Do not restore ACLs, roles, quotas, users and broker configs; --topic, --suffix and

@@ -17,6 +17,7 @@ use remote_log::{CatalogTopic, TopicCatalog};
 use super::groups::{Choice, add_groups};
 use super::selection::Selection;
 use super::settings::Settings;
+use super::until::Cut;
 
 /// Inherited values that decide which records a topic keeps. A topic gets them as overrides where
 /// the lost cluster's brokers had changed them.
@@ -62,7 +63,7 @@ impl BucketSource {
         }
         let (offsets, reported_ms) = archive.offsets().map_err(explain)?;
         let (mut inventory, mut partitions) = (Inventory::default(), Vec::new());
-        let (mut positions, mut point) = (BTreeMap::new(), selection.until.map(PointInTime::new));
+        let (mut positions, mut cut) = (BTreeMap::new(), selection.until.map(Cut::new));
         let origin = if selection.unknown_segments { "/unknown" } else { "" };
         for topic in catalog.topics.iter().filter(|topic| selection.includes(&topic.name)) {
             let mut archived = archive.partitions(topic, &offsets).map_err(explain)?;
@@ -79,8 +80,8 @@ impl BucketSource {
                     .push("the schema registry's schemas are not in the store".into());
                 continue;
             }
-            if let Some(point) = &mut point {
-                inventory.warnings.extend(cut(&archive, point, topic, &mut archived)?);
+            if let Some(cut) = &mut cut {
+                cut.apply(&archive, topic, &mut archived).map_err(explain)?;
             }
             inventory.warnings.extend(losses(catalog, topic, &archived));
             inventory.warnings.extend(partly_compacted(topic, &archived));
@@ -96,11 +97,11 @@ impl BucketSource {
             });
             partitions.push(archived);
         }
+        let point = cut.map(|cut| cut.finish(&archive, &mut inventory.warnings));
         if let Some(point) = &point {
             for topic in &mut inventory.topics {
                 topic.identity += &format!("/until-{:08x}", point.checksum());
             }
-            inventory.warnings.extend(torn_transactions(&archive, point));
         }
         inventory.warnings.extend(settings.iter().flat_map(|it| it.warnings.clone()));
         let mut source = BucketSource {
@@ -162,49 +163,6 @@ fn explain(error: ArchiveError) -> String {
     format!("{error}{hint}")
 }
 
-/// Ends a topic's partitions at a time. Warns if its uploads may end before that, or begin after it.
-fn cut(
-    archive: &Archive,
-    point: &mut PointInTime,
-    topic: &CatalogTopic,
-    partitions: &mut [ArchivedPartition],
-) -> Result<Vec<String>, String> {
-    let (mut short, mut expired) = (0, 0);
-    for partition in partitions {
-        // The cut forgets these offsets. A later record before them proves nothing: producers choose
-        // timestamps, so a commit that is in time may follow it.
-        let lacks_newest = partition.missing.iter().any(|it| it.start >= partition.end_offset);
-        short += usize::from(lacks_newest);
-        let has_later = point.cut(archive, partition).map_err(explain)?;
-        let is_empty = partition.end_offset <= partition.start_offset;
-        expired += usize::from(has_later && is_empty && partition.start_offset > 0);
-    }
-    let line = format!(
-        "{}: the uploads of {short} partition(s) may end before --until; a transaction that \
-         committed after their end may be restored in other partitions only",
-        topic.name
-    );
-    let empty = format!(
-        "{}: {expired} partition(s) are restored empty, because --until is before their oldest \
-         record in the store; the earlier records are gone",
-        topic.name
-    );
-    let short = (short > 0 && is_uploaded(&archive.catalog, topic)).then_some(line);
-    Ok(short.into_iter().chain((expired > 0).then_some(empty)).collect())
-}
-
-fn torn_transactions(archive: &Archive, point: &PointInTime) -> Vec<String> {
-    let count = point.torn_producers();
-    let torn = format!(
-        "the last transactions of {count} producer(s) committed in time, but follow a record with a \
-         later timestamp; they are aborted in every partition"
-    );
-    let is_old = matches!(archive.settings(), Ok(None));
-    let old = "the cluster had not finalized format version 9, so a transaction that committed around \
-               --until may be restored in some partitions only";
-    (count > 0).then_some(torn).into_iter().chain(is_old.then(|| old.to_owned())).collect()
-}
-
 fn partly_compacted(topic: &CatalogTopic, partitions: &[ArchivedPartition]) -> Option<String> {
     let count = partitions.iter().filter(|it| it.end_offset < it.compacted_end).count();
     let line = format!(
@@ -243,7 +201,8 @@ fn unknown_segments(topic: &CatalogTopic, partitions: &[ArchivedPartition]) -> O
 }
 
 fn bounds(partition: &ArchivedPartition) -> SourcePartition {
-    let ArchivedPartition { start_offset: log_start, end_offset: end, bytes, .. } = *partition;
+    let ArchivedPartition { start_offset: log_start, bytes, .. } = *partition;
+    let end = partition.restored_end();
     SourcePartition { log_start, end, bytes, first_timestamp_ms: partition.first_timestamp_ms }
 }
 
@@ -270,7 +229,7 @@ fn limit(catalog: &TopicCatalog, topic: &CatalogTopic, key: &str) -> Option<i64>
 }
 
 /// Whether the topic was tiered or backed up.
-fn is_uploaded(catalog: &TopicCatalog, topic: &CatalogTopic) -> bool {
+pub(super) fn is_uploaded(catalog: &TopicCatalog, topic: &CatalogTopic) -> bool {
     let overrides = config::TopicOverrides::from_stored(topic.configs.iter().cloned().collect());
     overrides.is_tiered()
         || limit(catalog, topic, config::BACKUP_KEY).is_some()
