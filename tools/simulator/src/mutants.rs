@@ -350,6 +350,8 @@ pub const ALL: &[MutantSpec] = &[
         .with(&[Feature::Tiered, Feature::Transactions]),
     in_cluster(Mutant::RestoreSkipsMissingIndex, "a restore omits a segment without an index")
         .with(&[Feature::Tiered]),
+    in_cluster(Mutant::RestorePointCutByTimestamps, "a restore point is cut like any other time")
+        .with(&[Feature::Tiered, Feature::Backup, Feature::RestorePoints]),
     in_cluster(Mutant::RestoreIgnoresLostMarkers, "a restore does not replace lost markers")
         .with(&[Feature::Tiered, Feature::Transactions]),
 ];

@@ -69,6 +69,8 @@ pub enum Feature {
     Rollback,
     /// With `tiered` or `rollback`: the other topics are backed up, and restored at the end
     Backup,
+    /// With `tiered` and `backup`: listed restore points are restored during the faults
+    RestorePoints,
     /// Most nodes have `millrace.tuning=latency`, with its short election timeout
     LatencyTuning,
     /// Client connections move to the shard that owns their traffic
@@ -142,7 +144,7 @@ impl Feature {
             Feature::FetchSessions => 30,
             Feature::Tiered => 25,
             Feature::Rollback => 20,
-            Feature::Backup | Feature::HungNodes => 50,
+            Feature::Backup | Feature::RestorePoints | Feature::HungNodes => 50,
             Feature::WalRollback | Feature::LostReplicas => 40,
             Feature::Extents => 30,
             Feature::Tombstones => 25,

@@ -57,6 +57,8 @@ pub type RecordId = (TopicPartition, i64);
 pub struct Commits {
     /// EndTxn was sent, whatever the response. No other transactional record may become visible.
     pub requested: BTreeSet<RecordId>,
+    /// Those of the simulator's own producers, by transaction.
+    pub transactions: Vec<Vec<RecordId>>,
     /// EndTxn succeeded.
     pub confirmed: BTreeSet<RecordId>,
     /// The confirmed transactions of processors that have consumed input.

@@ -70,7 +70,8 @@ fn of_features(plan: &Plan) -> String {
     if plan.has(Feature::Balancing) {
         properties.extend(super::balancing::PROPERTIES);
     }
-    if plan.has(Feature::Compaction) || plan.has(Feature::Tombstones) {
+    let has_points = super::tiered::points::is_on(plan);
+    if plan.has(Feature::Compaction) || plan.has(Feature::Tombstones) || has_points {
         properties.push(("log.cleaner.backoff.ms", 500 + plan.choice("cleaner", 3_000)));
     }
     if plan.has(Feature::SmallBudget) {

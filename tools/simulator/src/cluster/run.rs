@@ -137,6 +137,7 @@ async fn live(cluster: Rc<Cluster>) -> Result<(), String> {
     let mut clients = start_clients(&cluster);
     let access = access::start(&cluster, &mut clients);
     let tombstones = super::tombstones::start(&cluster);
+    let points = super::tiered::points::start(&cluster);
     let watermark_monitors = workloads::monitor_watermarks(&cluster);
     let isr_monitors = workloads::monitor_isr(&cluster);
     faults::inject_faults(&cluster).await;
@@ -178,6 +179,7 @@ async fn live(cluster: Rc<Cluster>) -> Result<(), String> {
     liveness::nodes_agree(&cluster).await?;
     access::check(&cluster, &access).await?;
     super::topic_copy::check(&cluster).await?;
+    super::tiered::points::finish(&cluster, points).await?;
     super::tiered::check(&cluster).await?;
     drop(watermark_monitors);
     if cluster.has(Feature::Tiered) {

@@ -209,6 +209,7 @@ impl TransactionalProducer {
         let mut records = std::mem::take(&mut self.written);
         records.retain(|_| commit);
         self.cluster.commits.borrow_mut().requested.extend(records.iter().cloned());
+        self.cluster.commits.borrow_mut().transactions.push(records.clone());
         let response = self.call(&request, |it| it.error_code).await?;
         self.cluster.commits.borrow_mut().confirmed.extend(records);
         self.added.clear();

@@ -13,7 +13,7 @@ use runtime::time::{sleep, timeout, wall_clock_ms};
 use super::form;
 use crate::cluster::client::Client;
 use crate::cluster::plan::Topic;
-use crate::cluster::tiered::{self, backup, group_offsets, restore};
+use crate::cluster::tiered::{self, backup, group_offsets, points, restore};
 use crate::cluster::{
     Cluster, Feature, Features, bulk, faults, liveness, processor, share, transactions,
 };
@@ -93,6 +93,19 @@ fn no_restore_skips_work_and_none_repeats_any_after_a_complete_backup() {
         marks.extend(cluster.marks.take().into_keys());
     }
     assert!(marks.contains(&group_offsets::KEPT) && marks.contains(&group_offsets::REWOUND));
+}
+
+#[test]
+fn a_listed_restore_point_gives_exactly_its_records_and_offsets() {
+    let features =
+        [Feature::Tiered, Feature::Backup, Feature::RestorePoints, Feature::Transactions];
+    let mut marks = Vec::new();
+    for seed in 1..=4 {
+        let verdict = super::run_with(seed, Features::of(&features));
+        assert_eq!(verdict.failure, None, "seed {seed}");
+        marks.extend(verdict.marks.into_keys());
+    }
+    assert!(marks.contains(&points::COMPARED) && marks.contains(&points::UNDELETED));
 }
 
 /// The deleted topics of the newest manifest whose first record can be restored.

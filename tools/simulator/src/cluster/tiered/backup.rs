@@ -34,7 +34,7 @@ use crate::cluster::topic_kind::TopicKind;
 use crate::cluster::{Cluster, TopicPartition, tombstones};
 use crate::shared::text;
 
-const TOPIC_RESOURCE: i8 = 2;
+pub const TOPIC_RESOURCE: i8 = 2;
 const UPLOAD_TIMEOUT: Duration = Duration::from_secs(120);
 /// Several periodic audits.
 const AUDIT_TIME: Duration = Duration::from_secs(30);
@@ -42,7 +42,9 @@ const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 /// The config that backs a topic up. Tiered topics get it too, and upload their open segments.
 pub fn config(plan: &Plan, topic: &str) -> Option<(&'static str, String)> {
-    let interval_ms = [0, 1_000, 5_000, 600_000][plan.choice("backup interval", 4) as usize];
+    // No restore point becomes complete under the longest interval.
+    let count = if super::points::is_on(plan) { 3 } else { 4 };
+    let interval_ms = [0, 1_000, 5_000, 600_000][plan.choice("backup interval", count) as usize];
     let is_chosen = plan.has(Feature::Tiered) && plan.has(Feature::Backup);
     (is_chosen && TopicKind::of(topic) != TopicKind::Bulk)
         .then(|| (config::BACKUP_KEY, interval_ms.to_string()))
@@ -63,7 +65,7 @@ pub async fn include_tombstones(cluster: Rc<Cluster>) {
     }
 }
 
-async fn alter(
+pub async fn alter(
     client: &mut Client,
     node: usize,
     (kind, name): (i8, &str),

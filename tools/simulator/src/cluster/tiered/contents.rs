@@ -97,6 +97,15 @@ impl Contents {
         })
     }
 
+    /// The base offsets of the batches that have records of a transaction.
+    pub fn transactional(&self) -> impl Iterator<Item = i64> {
+        let is_selected = |checked: &Bytes| {
+            let attributes = record::Attributes(i16::from_be_bytes([checked[4], checked[5]]));
+            attributes.is_transactional() && checked.len() + CHECKSUM_AT > record::layout::RECORDS
+        };
+        self.0.iter().filter(move |(_, checked)| is_selected(checked)).map(|(offset, _)| *offset)
+    }
+
     /// The latest value of each key, without the deleted ones.
     pub fn values(&self) -> BTreeMap<Vec<u8>, Vec<u8>> {
         let mut values = BTreeMap::new();

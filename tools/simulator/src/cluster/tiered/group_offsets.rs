@@ -22,7 +22,7 @@ pub fn check(cluster: &Cluster, until_ms: Option<i64>) -> Option<usize> {
     check_archive(cluster, &archive, until_ms.map(PointInTime::new)).ok()
 }
 
-fn check_archive(
+pub(super) fn check_archive(
     cluster: &Cluster,
     archive: &Archive,
     mut until: Option<PointInTime>,

@@ -6,8 +6,10 @@
 pub mod backup;
 mod contents;
 mod damage;
+mod dated_topics;
 pub mod group_offsets;
 mod low_space;
+pub mod points;
 pub mod restore;
 mod rollback;
 mod site;
