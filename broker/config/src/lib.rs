@@ -38,6 +38,7 @@ mod rules;
 mod schema_validation;
 mod security_protocol;
 mod share_config;
+mod site_keys;
 mod socket_listeners;
 mod throttled_replicas;
 mod tiering;
@@ -80,6 +81,7 @@ pub use security_protocol::{PeerListener, SecurityProtocol, is_login_key};
 pub use share_config::{
     DeadLetterConfig, ShareGroupConfig, ShareNodeConfig, ShareOffsetReset, TelemetryConfig,
 };
+pub use site_keys::is_portable_key;
 pub use socket_listeners::SocketListener;
 pub use throttled_replicas::ThrottledReplicas;
 pub use tiering::{BACKUP_KEY, RemoteConfig, SECRETS_KEY, TIERING_KEY, TopicTiering};

@@ -244,6 +244,15 @@ impl Archive {
         }
     }
 
+    /// The settings of a node's file. No record depends on them, so a lost object counts as absent.
+    pub fn node_catalog(&self) -> Result<Option<remote_log::NodeCatalog>, ArchiveError> {
+        let key = Layout(&self.directory).node_catalog();
+        match decode(&key, self.store.get(&key, None), |bytes| decode_object(&bytes)) {
+            Err(error) if error.is_data_loss() => Ok(None),
+            read => read.map(Some),
+        }
+    }
+
     /// The newest manifest, or else one with only the groups of the catalogs.
     pub(crate) fn newest_groups(&self) -> Result<Cow<'_, Manifest>, ArchiveError> {
         if let Some(newest) = &self.manifests.newest {

@@ -49,7 +49,7 @@ pub struct ClusterCatalog {
     pub secrets: u64,
     /// Those, encoded likewise and sealed together with `records`; `None` without a key.
     pub sealed: Option<Vec<u8>>,
-    /// When it was written.
+    /// When this content was first written. Releases before 0.5 give the time of the last write.
     pub written_ms: i64,
 }
 
@@ -60,6 +60,17 @@ impl ClusterCatalog {
         let both = decode_object(bytes).map(|(current, stale)| (current, Some(stale)));
         both.or_else(|_| decode_object(bytes).map(|current| (current, None)))
     }
+}
+
+/// What a restore cannot bring back, so that it can name it. From format version 14 on.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct NodeCatalog {
+    /// The values in the file of the node that wrote it, without secrets and those of its site.
+    pub file: Settings,
+    /// The kinds of state that the cluster has and never uploads, in words.
+    pub omitted: Vec<String>,
+    /// When it was written. The cluster was running then.
+    pub written_ms: i64,
 }
 
 /// A topic, tiered or not.

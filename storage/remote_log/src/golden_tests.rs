@@ -146,6 +146,14 @@ fn a_backup_has_the_names_and_bytes_of_version_9() {
 }
 
 #[test]
+fn the_catalog_of_a_node_has_the_form_of_version_14() {
+    assert_eq!(Layout("c").node_catalog(), "c/catalog/node");
+    let (file, omitted) = (vec![("k".to_owned(), "v".to_owned())], vec!["o".to_owned()]);
+    let catalog = crate::NodeCatalog { file, omitted, written_ms: 1 };
+    assert_eq!(body(&catalog), b"\x01\x01k\x01v\x01\x01o\x02");
+}
+
+#[test]
 fn the_catalog_of_the_cluster_has_the_form_of_version_9() {
     assert_eq!(Layout("c").cluster_catalog(), "c/catalog/cluster");
     let catalog =

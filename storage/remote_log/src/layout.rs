@@ -78,6 +78,11 @@ impl Layout<'_> {
         format!("{}/catalog/cluster", self.0)
     }
 
+    /// The key of the [`NodeCatalog`](crate::NodeCatalog).
+    pub fn node_catalog(self) -> String {
+        format!("{}/catalog/node", self.0)
+    }
+
     /// The directory with one [`GroupCatalog`](crate::GroupCatalog) per partition of
     /// `__consumer_offsets`.
     pub fn group_catalogs(self) -> String {

@@ -21,8 +21,8 @@ mod store;
 
 pub use backup::{BackupNote, GenerationName};
 pub use catalog::{
-    CatalogGroup, CatalogOffset, CatalogTopic, ClusterCatalog, GroupCatalog, OffsetCatalog,
-    PartitionOffsets, Settings, TopicCatalog,
+    CatalogGroup, CatalogOffset, CatalogTopic, ClusterCatalog, GroupCatalog, NodeCatalog,
+    OffsetCatalog, PartitionOffsets, Settings, TopicCatalog,
 };
 pub use envelope::{CorruptObject, decode_object, encode_object};
 pub use index::{Aborted, Block, SegmentIndex};

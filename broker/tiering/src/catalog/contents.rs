@@ -22,6 +22,8 @@ fn settings(values: &BTreeMap<String, String>) -> Settings {
 
 pub(crate) fn topic(image: &Image, topic: &Topic) -> CatalogTopic {
     let replicas = topic.partitions.first().map_or(1, |it| image.voters(it.group).len());
+    // After a recovery, a topic has fewer replicas than it is meant to have.
+    let replicas = replicas.max(image.redundancy.factor(topic.id).unwrap_or(0));
     CatalogTopic {
         id: topic.id.0,
         name: topic.name.to_string(),

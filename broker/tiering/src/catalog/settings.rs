@@ -10,11 +10,13 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use config::{NodeConfig, SECRETS_KEY};
 use metadata::{ConfigChange, ConfigResource, Image, MetadataRecord, encode_records};
-use remote_log::{ClusterCatalog, StoreError, decode_object, encode_object};
+use remote_log::{ClusterCatalog, NodeCatalog, StoreError, decode_object, encode_object};
 use runtime::task::compute;
 use security::{InvalidSealKey, SealKey, SecurityImage, SecurityRecord};
 
 use crate::bucket::Bucket;
+
+const SHARE_STATE_TOPIC: &str = metadata::INTERNAL_TOPICS[2];
 
 /// The key with which a node encrypts the secrets of its backups, if it has one.
 ///
@@ -73,22 +75,23 @@ impl SettingsCatalog {
         catalog
     }
 
-    /// The object to write for the encoded catalog `own`. Without the key, it also has the store's last
-    /// catalog with secrets, until the cluster has none. That catalog is kept whole, because its secrets
-    /// open only with the records that they were sealed with.
-    pub async fn with_stale_secrets(
-        &self,
-        bucket: &Bucket,
-        own: Bytes,
-    ) -> Result<Bytes, StoreError> {
-        if self.key.is_some() {
-            return Ok(own);
+    /// The object to write for the encoded catalog `own`. Unchanged settings keep their time, so that a
+    /// restore knows whether they are newer than its restore point.
+    ///
+    /// Without the key, the object also has the store's last catalog with secrets, until the cluster has
+    /// none. That catalog is kept whole, because its secrets open only with the records that they were
+    /// sealed with.
+    pub async fn object_to_write(&self, bucket: &Bucket, own: Bytes) -> Result<Bytes, StoreError> {
+        let mut current: ClusterCatalog = decode_object(&own).expect("it was just encoded");
+        let Some((stored, stale)) = read(bucket).await? else { return Ok(own) };
+        if (&stored.records, stored.secrets, &stored.sealed)
+            == (&current.records, current.secrets, &current.sealed)
+        {
+            current.written_ms = stored.written_ms;
         }
-        let stale = read(bucket).await?.map(|(stored, stale)| stale.unwrap_or(stored));
-        let Some(stale) = stale.filter(has_secrets) else { return Ok(own) };
-        let current: ClusterCatalog = decode_object(&own).expect("it was just encoded");
-        if current.secrets == 0 {
-            return Ok(own);
+        let stale = stale.unwrap_or(stored);
+        if self.key.is_some() || current.secrets == 0 || !has_secrets(&stale) {
+            return Ok(encode_object(&current));
         }
         tracing::error!(
             "the credentials and secret configs in the object store are no longer updated, because \
@@ -123,6 +126,20 @@ impl SettingsCatalog {
         };
         Ok(compute(compare).await)
     }
+}
+
+/// The settings of this node's file, and the kinds of state that no catalog has.
+pub(crate) fn node_catalog(image: &Image) -> NodeCatalog {
+    let is_subscription = |it: &ConfigResource| matches!(it, ConfigResource::ClientMetrics(_));
+    let kinds = [
+        ("links", !image.links.is_empty()),
+        ("delegation tokens", image.security().tokens().iter().next().is_some()),
+        ("client metrics subscriptions", image.configs.keys().any(is_subscription)),
+        ("the positions of share groups", image.topic(SHARE_STATE_TOPIC).is_some()),
+    ];
+    let omitted = kinds.into_iter().filter(|(_, exists)| *exists).map(|(kind, _)| kind.to_owned());
+    let file = image.defaults().portable_file_values();
+    NodeCatalog { file, omitted: omitted.collect(), written_ms: 0 }
 }
 
 /// [`ClusterCatalog::decode`] of the store's object; `None` if that is missing or corrupt.

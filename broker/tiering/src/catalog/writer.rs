@@ -29,7 +29,7 @@ use super::deleted_topics::DeletedTopics;
 use super::error::CustodyError;
 use super::manifest_writer::{ManifestDemand, ManifestWriter};
 use super::other_history::OtherHistory;
-use super::settings::SettingsCatalog;
+use super::settings::{SettingsCatalog, node_catalog};
 use super::steward::Steward;
 use crate::bucket::Bucket;
 use crate::collect::Collector;
@@ -351,6 +351,13 @@ impl CatalogWriter {
                         encode_object(&settings)
                     });
                 }
+                if image.format_version() >= FormatVersion::V14 {
+                    let mut node = node_catalog(&image);
+                    offer(layout.node_catalog(), &mut |now_ms| {
+                        node.written_ms = now_ms;
+                        encode_object(&node)
+                    });
+                }
             }
             let (catalogs, coordinators) = match image.format_version() < FormatVersion::V12 {
                 true => (
@@ -407,7 +414,7 @@ impl CatalogWriter {
         } else if update.key == bucket.layout().cluster_catalog() {
             // Nor may one that would bring back a deleted ACL or an old password.
             self.custody.supersede_backups(bucket).await?;
-            bytes = self.settings.with_stale_secrets(bucket, bytes).await?;
+            bytes = self.settings.object_to_write(bucket, bytes).await?;
         }
         // A failed write may have replaced the object.
         self.written.borrow_mut().remove(&update.key);
