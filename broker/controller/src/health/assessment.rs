@@ -65,6 +65,7 @@ pub fn assess(image: &Image, mut size: QuorumSize, mut survey: Survey) -> Report
         };
         warnings.extend(state.warnings.into_iter().map(name).map(with_drives));
     }
+    warnings.extend(intent::unfinished_restores(image));
     warnings.extend(intent::pending_classes(image));
     let spares = candidates.iter().copied().filter(|node| !survey.voters.contains(node));
     let spare = spares.min_by_key(|node| image.is_in_maintenance(*node));

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use metadata::{Image, NodeId, Redundancy, class_of};
+use metadata::{Image, MirrorWriter, NodeId, Redundancy, class_of};
 
 use super::report::{Finding, Step, examples};
 use crate::QuorumSize;
@@ -70,6 +70,20 @@ pub(super) fn unknown_leader_racks(image: &Image) -> Option<Finding> {
         format!("topic alter {topic} --config millrace.leader.racks="),
     );
     Some(Finding::new("unknown-leader-rack", message, vec![rack.clone()]).with(&step))
+}
+
+/// The cluster cannot tell a running restore from an abandoned one, so this is only a warning.
+pub(super) fn unfinished_restores(image: &Image) -> Option<Finding> {
+    let unfinished = image.topics().filter(|topic| {
+        topic.origin.as_ref().is_some_and(|it| it.is_read_only && it.writer == MirrorWriter::Client)
+    });
+    let title = "topics that reject producers until their restore or import finishes";
+    let step = Step::new(
+        "if that command has stopped, run it again or delete these topics; then check with",
+        "cluster health",
+    );
+    let names = unfinished.map(|topic| topic.name.to_string()).collect();
+    Some(Finding::listing("unfinished-restore", title, names)?.with(&step))
 }
 
 /// The partitions that [`crate::follow_pins`] has yet to move to a group of their topic's class.
