@@ -147,7 +147,8 @@ impl Progress for Display {
 }
 
 fn report(source: &dyn Source, import: &Import<'_>, args: &LoadArgs) -> Result<()> {
-    let groups = source.inventory().group_offsets.len();
+    let groups = source.inventory().group_offsets.len() - import.running_groups.len();
+    let (notes, warnings) = import.remarks();
     let status = |topic: &PlannedTopic<'_>| match (topic.status, args.dry_run) {
         (TopicStatus::New, true) => "new",
         (TopicStatus::Incomplete, true) => "incomplete",
@@ -169,8 +170,14 @@ fn report(source: &dyn Source, import: &Import<'_>, args: &LoadArgs) -> Result<(
                 "partitions": partitions.collect::<Vec<_>>(),
             })
         });
-        let (topics, warnings) = (topics.collect::<Vec<_>>(), &import.warnings);
-        let report = json!({ "dry_run": args.dry_run, "topics": topics, "groups": groups, "warnings": warnings });
+        let report = json!({
+            "dry_run": args.dry_run,
+            "topics": Vec::from_iter(topics),
+            "groups": groups,
+            "running_groups": Vec::from_iter(import.running_groups.keys()),
+            "notes": notes,
+            "warnings": warnings,
+        });
         return output::json(&report);
     }
     let rows = import.topics.iter().map(|topic| {
@@ -183,7 +190,8 @@ fn report(source: &dyn Source, import: &Import<'_>, args: &LoadArgs) -> Result<(
             .collect()
     });
     output::table(&["topic", "partitions", "replication", "size", "status"], rows)?;
-    import.warnings.iter().for_each(|warning| note(&format!("warning: {}", printable(warning))));
+    notes.iter().for_each(|line| note(&printable(line)));
+    warnings.iter().for_each(|warning| note(&format!("warning: {}", printable(warning))));
     let (topics, ending) = (import.topics.len(), if args.dry_run { "would be" } else { "are" });
     output::lines([format!(
         "{topics} topic(s) and the offsets of {groups} group(s) {ending} in the cluster"

@@ -85,7 +85,7 @@ pub use completion::{COMPLETE_COMMAND, add_name_completion, complete};
 pub use error_format::ErrorFormat;
 pub use health_report::fetch_health;
 pub use import::{LoadArgs, load};
-pub use line::{parse, reorder, with_connection_flags};
+pub use line::{Invocation, parse, reorder, with_connection_flags};
 pub use output::{note, print_line};
 pub use plan::{NoPlan, Step, drain as plan_drain};
 pub use position::{Position, instant as parse_instant, show as show_time};

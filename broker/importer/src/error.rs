@@ -39,10 +39,12 @@ pub enum ImportError {
     Corrupt { path: PathBuf, position: u64, problem: String },
     #[error(
         "the cluster already has {}; nothing was changed. Leave such topics out with \
-         --exclude-topic; a restore can also load them under other names with --suffix",
-        listed(topics)
+         --exclude-topic",
+        listed(descriptions)
     )]
-    Conflict { topics: Vec<String> },
+    Conflict { topics: Vec<String>, descriptions: Vec<String> },
+    #[error("group {group} is running, so it cannot get its offsets; stop its consumers first")]
+    RunningGroup { group: String },
     #[error(
         "{partition} ends at offset {target_end} in the cluster but at {source_end} in the source; \
          leave the topic out with --exclude-topic, or restore it under another name with --suffix"
@@ -77,7 +79,7 @@ impl ImportError {
 }
 
 /// The first few items, and the number of the others.
-pub(crate) fn listed(items: &[String]) -> String {
+pub fn listed(items: &[String]) -> String {
     match items.split_at_checked(LISTED_MAX) {
         Some((first, rest @ [_, ..])) => format!("{} and {} more", first.join(", "), rest.len()),
         _ => items.join(", "),

@@ -9,11 +9,14 @@ use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, SystemTime};
 
-use client::{Client, ClientError, ConfigResource, Configs, Copies, CopyState, NewTopic};
+use client::{
+    Client, ClientError, ConfigResource, Configs, CopiedOffset, Copies, CopyState, ErrorCode,
+    GroupAdmin, NewTopic, Partitions,
+};
 
 use crate::error::{ImportError, listed};
 use crate::retry::retry;
-use crate::source::{Source, SourceTopic};
+use crate::source::{Remark, Source, SourceTopic};
 use crate::transfer::{Job, Transfer};
 
 /// The most topics or offsets in one request, and the most partitions that one request creates.
@@ -61,8 +64,9 @@ pub struct PlannedTopic<'a> {
 pub struct Import<'a> {
     /// In the order of the source's inventory.
     pub topics: Vec<PlannedTopic<'a>>,
-    /// What the operator should know; running adds to it.
-    pub warnings: Vec<String>,
+    /// The groups that are left alone because they are running.
+    pub running_groups: BTreeMap<String, Remark>,
+    warnings: Vec<String>,
     source: &'a dyn Source,
     connect: &'a (dyn Fn() -> Result<Client, ClientError> + Sync),
     options: Options,
@@ -83,10 +87,14 @@ impl<'a> Import<'a> {
             PlannedTopic { source, status: TopicStatus::New, replication }
         });
         let (topics, warnings) = (topics.collect(), inventory.warnings.clone());
-        let mut import = Import { topics, warnings, source, connect, options, copies };
+        let running_groups = BTreeMap::new();
+        let mut import =
+            Import { topics, running_groups, warnings, source, connect, options, copies };
         let statuses = import.statuses()?;
         import.topics.iter_mut().zip(statuses).for_each(|(topic, status)| topic.status = status);
+        import.check_complete_topics()?;
         import.create(true)?;
+        import.find_running_groups()?;
         let reduced = import
             .with_status(TopicStatus::New)
             .filter(|it| it.replication < it.source.replication);
@@ -105,14 +113,36 @@ impl<'a> Import<'a> {
         self.unfinished().iter().map(|topic| topic.bytes()).sum()
     }
 
+    /// The notes and the warnings of the report; running adds to them.
+    pub fn remarks(&self) -> (Vec<String>, Vec<String>) {
+        let inventory = self.source.inventory();
+        let (mut notes, mut warnings) = (inventory.notes.clone(), self.warnings.clone());
+        let of_groups = inventory.group_warnings.iter();
+        let of_groups = of_groups.filter(|(group, _)| !self.running_groups.contains_key(*group));
+        warnings.extend(of_groups.flat_map(|(_, lines)| lines.iter().cloned()));
+        for remark in self.running_groups.values().cloned() {
+            match remark {
+                Remark::Note(line) => notes.push(line),
+                Remark::Warning(line) => warnings.push(line),
+            }
+        }
+        (notes, warnings)
+    }
+
     /// Runs the import.
     pub fn run(&mut self, progress: &dyn Progress) -> Result<(), ImportError> {
+        let source = self.source;
+        if !self.unfinished().is_empty() || self.topics.is_empty() {
+            self.retry(|copies| source.set_defaults(copies.client()))?;
+        }
         if !self.unfinished().is_empty() {
             progress.step("creating topics");
             self.create(false)?;
             // Someone else may have created one of them since the plan.
             self.statuses()?;
-            self.check_retention();
+            if !source.inventory().is_retention_checked {
+                self.check_retention();
+            }
             progress.step("copying records");
             self.mirror(progress)?;
             self.warnings.extend(self.source.finish()?);
@@ -169,18 +199,50 @@ impl<'a> Import<'a> {
                     CopyState::Promoted(of) if of == *identity => {
                         statuses.push(TopicStatus::Complete)
                     }
-                    CopyState::ReadOnly(_) | CopyState::Promoted(_) => conflicts.push(format!(
-                        "topic {name} (a copy of another source, or of other contents)"
-                    )),
-                    _ => conflicts.push(format!("topic {name}")),
+                    CopyState::ReadOnly(_) | CopyState::Promoted(_) => {
+                        conflicts.push((name, " (a copy of another source, or of other contents)"))
+                    }
+                    _ => conflicts.push((name, "")),
                 }
             }
         }
-        if conflicts.is_empty() {
-            Ok(statuses)
-        } else {
-            Err(ImportError::Conflict { topics: conflicts })
+        reject_conflicts(&conflicts).map(|()| statuses)
+    }
+
+    /// A source that is still in use grows, and a promoted topic cannot take the new records.
+    fn check_complete_topics(&mut self) -> Result<(), ImportError> {
+        let complete = Vec::from_iter(self.with_status(TopicStatus::Complete).map(|it| it.source));
+        if complete.is_empty() {
+            return Ok(());
         }
+        let ends = self.retry(|copies| Ok(Partitions::of(copies.client()).end_offsets()?))?;
+        let shorter = complete.into_iter().filter(|topic| {
+            (0..).zip(&topic.partitions).any(|(index, it)| {
+                ends.get(&(topic.name.clone(), index)).is_some_and(|end| *end < it.end)
+            })
+        });
+        reject_conflicts(&Vec::from_iter(shorter.map(|it| (&it.name, " (an earlier copy)"))))
+    }
+
+    fn find_running_groups(&mut self) -> Result<(), ImportError> {
+        let offsets = self.offsets_to_commit();
+        if offsets.is_empty() {
+            return Ok(());
+        }
+        for listed in self.retry(|copies| Ok(GroupAdmin::of(copies.client()).list()?))? {
+            let is_idle = ["Empty", "Dead"].iter().any(|it| listed.state.eq_ignore_ascii_case(it));
+            if (!is_idle || listed.group_type == "share") && offsets.contains_key(&listed.id) {
+                self.skip_running_group(&listed.id)?;
+            }
+        }
+        Ok(())
+    }
+
+    fn skip_running_group(&mut self, group: &str) -> Result<(), ImportError> {
+        let remark = self.source.skip_running_group(group);
+        let remark = remark.ok_or_else(|| ImportError::RunningGroup { group: group.to_owned() })?;
+        self.running_groups.insert(group.to_owned(), remark);
+        Ok(())
     }
 
     fn create(&mut self, validate_only: bool) -> Result<(), ImportError> {
@@ -268,13 +330,31 @@ impl<'a> Import<'a> {
         })
     }
 
-    fn commit_offsets(&mut self) -> Result<(), ImportError> {
+    /// The offsets in the topics that are not complete, of each group that has any.
+    fn offsets_to_commit(&self) -> BTreeMap<&'a String, Vec<CopiedOffset>> {
         let (topics, source) = (self.unfinished(), self.source);
         let unfinished: BTreeSet<_> = names(&topics).into_iter().collect();
-        for (group, offsets) in &source.inventory().group_offsets {
+        let groups = source.inventory().group_offsets.iter().map(|(group, offsets)| {
             let offsets = offsets.iter().filter(|it| unfinished.contains(it.topic.as_str()));
-            for offsets in offsets.cloned().collect::<Vec<_>>().chunks(REQUEST_ITEMS_MAX) {
-                self.retry(|copies| Ok(copies.commit(group, offsets)?))?;
+            (group, Vec::from_iter(offsets.cloned()))
+        });
+        groups.filter(|(_, offsets)| !offsets.is_empty()).collect()
+    }
+
+    /// Groups start and stop during the copy, so the coordinators decide again which are running.
+    fn commit_offsets(&mut self) -> Result<(), ImportError> {
+        self.running_groups.clear();
+        // The second is the response of a share group.
+        let in_use = [Some(ErrorCode::NonEmptyGroup), Some(ErrorCode::GroupIdNotFound)];
+        for (group, offsets) in self.offsets_to_commit() {
+            let committed = offsets
+                .chunks(REQUEST_ITEMS_MAX)
+                .try_for_each(|offsets| self.retry(|copies| Ok(copies.commit(group, offsets)?)));
+            match committed {
+                Err(ImportError::Client(error)) if in_use.contains(&error.code()) => {
+                    self.skip_running_group(group)?;
+                }
+                other => other?,
             }
         }
         Ok(())
@@ -319,6 +399,14 @@ impl<'a> Import<'a> {
         }
         Ok(())
     }
+}
+
+/// Each conflict is a topic's name, and a remark on the topic that has taken it.
+fn reject_conflicts(conflicts: &[(&String, &str)]) -> Result<(), ImportError> {
+    let describe =
+        |&(name, remark): &(&String, &str)| (name.clone(), format!("topic {name}{remark}"));
+    let (topics, descriptions) = conflicts.iter().map(describe).unzip();
+    if conflicts.is_empty() { Ok(()) } else { Err(ImportError::Conflict { topics, descriptions }) }
 }
 
 fn names<'a>(topics: &[&'a SourceTopic]) -> Vec<&'a str> {

@@ -17,7 +17,7 @@ mod source;
 mod transfer;
 
 pub use client::CopiedOffset;
-pub use error::ImportError;
+pub use error::{ImportError, listed};
 pub use import::{Import, Options, PlannedTopic, Progress, TopicStatus};
 pub use kafka::{KafkaOptions, KafkaSource};
-pub use source::{BatchReader, Inventory, Source, SourcePartition, SourceTopic};
+pub use source::{BatchReader, Inventory, Remark, Source, SourcePartition, SourceTopic};

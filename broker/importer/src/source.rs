@@ -24,11 +24,31 @@ pub trait Source: Sync {
     /// Called after the copy and before the promotion. Returns the warnings that reading added.
     fn finish(&self) -> Result<Vec<String>, ImportError>;
 
+    /// Sets the defaults that the topics inherit. Called before they are created, so that the cluster's
+    /// retention never applies to them instead, and again after a transient error.
+    fn set_defaults(&self, _cluster: &mut Client) -> Result<(), ImportError> {
+        Ok(())
+    }
+
+    /// The report's line about a running group, which is then left alone. Without one, the import fails.
+    fn skip_running_group(&self, _group: &str) -> Option<Remark> {
+        None
+    }
+
     /// Applies what the source has besides topics and groups. Called last before the promotion, and
     /// again after a transient error. Returns warnings.
     fn configure(&self, _cluster: &mut Client) -> Result<Vec<String>, ImportError> {
         Ok(Vec::new())
     }
+}
+
+/// A line of the report.
+#[derive(Clone, Debug)]
+pub enum Remark {
+    /// See [`Inventory::notes`].
+    Note(String),
+    /// See [`Inventory::warnings`].
+    Warning(String),
 }
 
 /// The batches of one partition in offset order, with any gaps.
@@ -47,8 +67,14 @@ pub struct Inventory {
     pub group_configs: BTreeMap<String, BTreeMap<String, String>>,
     /// The first producer id that the source never handed out, or 0.
     pub next_producer_id: i64,
-    /// What is not imported, and anything else that the operator should know.
+    /// What is known to be lost, or to differ from the source.
     pub warnings: Vec<String>,
+    /// The warnings about each group's offsets, which apply only if the group gets them.
+    pub group_warnings: BTreeMap<String, Vec<String>>,
+    /// What else the operator should know.
+    pub notes: Vec<String>,
+    /// Whether the source itself reports the records that retention will delete.
+    pub is_retention_checked: bool,
 }
 
 /// A topic of a [`Source`].

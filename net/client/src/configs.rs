@@ -5,6 +5,7 @@ use crate::client::{Client, retry};
 use crate::connection::Connection;
 use crate::error::ClientError;
 use protocol::messages::describe_configs_request::DescribeConfigsResource;
+use protocol::messages::describe_configs_response::DescribeConfigsResourceResult;
 use protocol::messages::incremental_alter_configs_request::{
     AlterConfigsResource, AlterableConfig,
 };
@@ -53,27 +54,48 @@ impl<'a> Configs<'a> {
 
     /// All configs of a resource, defaults included, sorted by name.
     pub fn describe(&mut self, resource: &ConfigResource) -> Result<Vec<ConfigEntry>, ClientError> {
+        let entry = |config: DescribeConfigsResourceResult| ConfigEntry {
+            name: config.name.to_string(),
+            value: config.value.map(|value| value.to_string()),
+            source: source_name(config.config_source),
+            is_sensitive: config.is_sensitive,
+            is_read_only: config.read_only,
+        };
+        let mut entries = Vec::from_iter(self.request(resource, None)?.into_iter().map(entry));
+        entries.sort_by(|a, b| a.name.cmp(&b.name));
+        Ok(entries)
+    }
+
+    /// The value that a key has on a node without dynamic configs: that of its file, or the default.
+    pub fn static_value(&mut self, node: i32, key: &str) -> Result<Option<String>, ClientError> {
+        let configs = self.request(&ConfigResource::Broker(node), Some(key))?;
+        let mut synonyms = configs.into_iter().flat_map(|config| config.synonyms);
+        let found = synonyms.find(|it| matches!(source_name(it.source), "file" | "default"));
+        Ok(found.and_then(|it| it.value).map(|value| value.to_string()))
+    }
+
+    /// All configs, or one with its synonyms.
+    fn request(
+        &mut self,
+        resource: &ConfigResource,
+        key: Option<&str>,
+    ) -> Result<Vec<DescribeConfigsResourceResult>, ClientError> {
         let (kind, name) = resource.on_the_wire();
         let requested = DescribeConfigsResource::default()
             .with_resource_type(kind)
             .with_resource_name(name)
-            .with_configuration_keys(None);
-        let request = DescribeConfigsRequest::default().with_resources(vec![requested]);
+            .with_configuration_keys(key.map(|key| vec![StrBytes::from_string(key.to_owned())]));
+        let request = DescribeConfigsRequest::default()
+            .with_resources(vec![requested])
+            .with_include_synonyms(key.is_some());
         self.check_node(resource)?;
         let response = retry(|| self.connection(resource)?.call(&request))?;
-        let mut entries = Vec::new();
+        let mut configs = Vec::new();
         for result in response.results {
             resource.check("read", result.error_code, result.error_message.as_deref())?;
-            entries.extend(result.configs.into_iter().map(|config| ConfigEntry {
-                name: config.name.to_string(),
-                value: config.value.map(|value| value.to_string()),
-                source: source_name(config.config_source),
-                is_sensitive: config.is_sensitive,
-                is_read_only: config.read_only,
-            }));
+            configs.extend(result.configs);
         }
-        entries.sort_by(|a, b| a.name.cmp(&b.name));
-        Ok(entries)
+        Ok(configs)
     }
 
     /// Sets keys, and deletes those without a value. All changes apply, or none does.

@@ -33,13 +33,26 @@ pub fn wait_for_nodes(
     let begin = Instant::now();
     for address in addresses {
         let Ok(mut connection) = Connection::open_with(address, security) else { continue };
-        while begin.elapsed() < FINALIZATION_WAIT_MAX
-            && connection.awaits_format_version().unwrap_or(false)
-        {
-            sleep(POLL_INTERVAL);
-        }
+        wait_for_finalization(&mut connection, begin);
     }
     Ok(())
+}
+
+impl Client {
+    /// Gives a cluster that has just formed a moment to finalize its format version, without which it
+    /// rejects the newer configs.
+    pub fn wait_for_format_version(&mut self) -> Result<(), crate::ClientError> {
+        wait_for_finalization(self.any()?, Instant::now());
+        Ok(())
+    }
+}
+
+fn wait_for_finalization(connection: &mut Connection, begin: Instant) {
+    while begin.elapsed() < FINALIZATION_WAIT_MAX
+        && connection.awaits_format_version().unwrap_or(false)
+    {
+        sleep(POLL_INTERVAL);
+    }
 }
 
 fn check(address: &str, security: &Security, nodes: usize) -> Result<(), String> {

@@ -22,7 +22,7 @@ pub struct Words<'a> {
     pub reordered: Vec<OsString>,
     /// The known options, with their values.
     pub options: Vec<(Arg, Option<String>)>,
-    positionals: usize,
+    pub positionals: Vec<String>,
     /// Whether `--` has been read.
     only_positionals: bool,
 }
@@ -36,7 +36,7 @@ impl<'a> Words<'a> {
             path: Vec::new(),
             reordered: rest.next().into_iter().collect(),
             options: Vec::new(),
-            positionals: 0,
+            positionals: Vec::new(),
             only_positionals: false,
         };
         let (flags, mut leading) = (connection_flags(), Vec::new());
@@ -74,7 +74,9 @@ impl<'a> Words<'a> {
     pub fn next_argument(&self) -> Option<&Arg> {
         let positionals = || self.command.get_positionals();
         let repeated = || positionals().last().filter(|it| is_repeated(it));
-        self.awaiting_value().or_else(|| positionals().nth(self.positionals)).or_else(repeated)
+        self.awaiting_value()
+            .or_else(|| positionals().nth(self.positionals.len()))
+            .or_else(repeated)
     }
 
     fn awaiting_value(&self) -> Option<&Arg> {
@@ -88,7 +90,7 @@ impl<'a> Words<'a> {
             return;
         }
         if self.only_positionals || !word.starts_with('-') {
-            self.positionals += 1;
+            self.positionals.push(word.to_owned());
         }
         self.only_positionals |= word == "--";
     }

@@ -171,8 +171,8 @@ fn a_second_deleted_topic_neither_hides_the_first_nor_shares_its_purge() {
     let (is_ok, output) = millrace(&node, &["backup", "purge", "t"]);
     assert!(!is_ok && output.contains("2 deleted topics"), "{output}");
     let (_, output) = restored(&site, "last", &["--topic", "t", "--deleted"]);
-    let time = output.split(' ').skip_while(|word| *word != "--until").nth(1).unwrap();
-    let (first, _) = restored(&site, "first", &["--topic", "t", "--deleted", "--until", time]);
+    let id = output.split_whitespace().skip_while(|word| *word != "--topic-id").nth(1).unwrap();
+    let (first, _) = restored(&site, "first", &["--topic", "t", "--topic-id", id]);
     assert_eq!(read(&first.address), Vec::from_iter(0..10));
     succeeds(&node, &["backup", "purge", "t", "--all"]);
     assert_eq!(report(&node, &["backup", "list"])["deleted_topics"], json!([]));

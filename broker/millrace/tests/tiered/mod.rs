@@ -2,6 +2,7 @@
 
 mod backup;
 mod bad_items;
+mod effective_configs;
 mod lifecycle;
 mod lost_objects;
 mod manifests;
@@ -9,6 +10,7 @@ mod ownership;
 mod point_in_time;
 mod remains;
 mod restore;
+mod running_clients;
 #[cfg(feature = "s3-tests")]
 mod s3;
 mod settings;

@@ -113,7 +113,11 @@ fn settings_replace_none_of_the_new_cluster_and_spare_its_other_topics() {
     fs::write(&file, format!("node.id=1\n{}", lost.settings.join("\n"))).unwrap();
     let output =
         succeeds(&new, &["restore", "--server-config", file.to_str().unwrap(), "--settings-only"]);
-    for line in ["such as alice, exist already", "not restored: log.retention.bytes=123456789"] {
+    for line in [
+        "keep their passwords: alice",
+        "producer_byte_rate=1000, because user alice has 7",
+        "not restored: log.retention.bytes=123456789",
+    ] {
         assert!(output.contains(line), "{output}");
     }
     let mut client = new.client();

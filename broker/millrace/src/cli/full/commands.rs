@@ -17,8 +17,8 @@ pub const AFTER_HELP: &str = "Examples:
   millrace --profile prod topic list";
 
 const RESTORE_EXAMPLES: &str = "Examples:
-  millrace restore --server-config /etc/millrace/server.properties --dry-run
-  millrace restore --server-config /etc/millrace/server.properties --verify
+  millrace restore --server-config millrace-cluster/hosts/host-a/server.properties --dry-run
+  millrace restore --server-config millrace-cluster/hosts/host-a/server.properties --verify
   millrace restore file:///mnt/cold --until 2026-01-31T12:00:00Z --secrets-key-file backup.key
   millrace restore file:///mnt/cold --topic events -b millrace-1:9092";
 

@@ -6,15 +6,21 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use client::{DeletedBackup, RestorePoint, RestorePoints};
+use importer::{ImportError, Source, listed};
 use remote_archive::Archive;
 use remote_store::{SideStore, StoreOptions};
 use security::SealKey;
 
+use super::advice::Conflict;
+use super::groups::restore_groups;
 use super::lost_offsets::LostOffsets;
-use super::origin::{choose_cluster, deleted_topics, describe, revive_topics};
+use super::origin::{choose_cluster, deleted_topics, describe};
+use super::plan::Plan;
 use super::selection::Selection;
 use super::settings::Settings;
 use super::source::BucketSource;
+use super::target::{Target, connect};
+use super::topic_choice::{Candidate, choose_topics};
 use super::verify::verify;
 use crate::cli::config_file;
 use crate::cli::full::object_store;
@@ -82,24 +88,51 @@ fn restore(args: &RestoreArgs) -> Result<(), Box<dyn Error>> {
     let settings = settings.transpose()?;
     if let Some(settings) = &settings {
         cli::note(&format!("the store has {settings}"));
-        if !args.verify {
-            settings.check(&mut args.load.client().map_err(|error| format!("{error:#}"))?)?;
-        }
     }
     if let Some(ms) = selection.until {
         cli::note(&format!("partitions end at {}", cli::show_time(ms)));
     }
+    let (target, mut chosen) = (Target::fetch(target)?, Vec::new());
     if !selection.unknown_segments {
-        revive_topics(&mut archive, &selection, target)?.iter().for_each(|line| cli::note(line));
+        chosen = choose_topics(&mut archive, &selection, &target)?;
     }
-    let source = BucketSource::open(archive, &selection, settings)?;
+    let source = BucketSource::open(archive, &selection)?;
     if let Some(ms) = source.point_ms {
         cli::note(&format!("groups continue at the restore point {}", cli::show_time(ms)));
     }
-    match args.verify {
-        true => verify(&source, args.load.wants_json()),
-        false => cli::load(&source, &args.load).map_err(|error| format!("{error:#}").into()),
+    if args.verify {
+        verify(&source, settings.as_ref(), args.load.wants_json())
+    } else if !selection.groups.is_empty() {
+        restore_groups(source.inventory(), &selection.groups, &args.load)
+    } else {
+        load(&source, args, settings.as_ref(), &chosen, &target)
     }
+}
+
+fn load(
+    source: &BucketSource,
+    args: &RestoreArgs,
+    settings: Option<&Settings>,
+    chosen: &[Candidate],
+    target: &Target,
+) -> Result<(), Box<dyn Error>> {
+    let selection = &args.selection;
+    let plan = Plan::new(source, selection, settings, chosen, target, connect(&args.load)?)?;
+    let Err(error) = cli::load(&plan, &args.load) else { return Ok(()) };
+    let Some(ImportError::Conflict { topics: taken, descriptions }) =
+        error.downcast_ref::<ImportError>()
+    else {
+        return Err(format!("{error:#}").into());
+    };
+    // A producer may have created the topic since the plan.
+    let target = &Target::fetch(Some(&args.load))?;
+    let (archive, topics) = (&source.archive, source.inventory().topics.len());
+    let advice = Conflict { archive, selection, target, chosen, taken, topics }.advice();
+    Err(format!(
+        "the cluster already has {}, so no records were restored{advice}",
+        listed(descriptions)
+    )
+    .into())
 }
 
 fn store_and_key(args: &RestoreArgs) -> Result<(StoreOptions, Option<SealKey>), String> {

@@ -1,10 +1,18 @@
 //! The group offsets of a restore, and the warnings that name the groups that repeat or may skip work.
 
 use std::collections::BTreeMap;
+use std::error::Error;
 
+use client::{Copies, CopyState};
 use importer::{CopiedOffset, Inventory};
 use remote_archive::{RestoredGroups, RestoredOffset};
 use remote_log::TopicId;
+use serde_json::json;
+
+use super::advice::this_command;
+use super::target::connect;
+
+const OFFSETS_PER_COMMIT: usize = 1_000;
 
 /// Which offsets the groups get.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -51,6 +59,8 @@ pub(super) fn add_groups(
     }
     for (id, restored) in groups.offsets {
         let (mut offsets, mut beyond, mut unsafe_count) = (Vec::new(), 0, 0_i64);
+        let lines = inventory.group_warnings.entry(id.clone()).or_default();
+        let mut warn = |line| lines.push(line);
         let trimmed = restored.iter().filter(|it| it.lacks_input).count();
         if trimmed > 0 && choice == Choice::Safe {
             warn(format!(
@@ -92,4 +102,47 @@ pub(super) fn add_groups(
         }
         inventory.group_offsets.insert(id, offsets);
     }
+}
+
+/// `--group`: gives groups that a restore has left alone their offsets in the restored topics.
+pub(super) fn restore_groups(
+    inventory: &Inventory,
+    groups: &[String],
+    load: &cli::LoadArgs,
+) -> Result<(), Box<dyn Error>> {
+    let mut copies = Copies::new(connect(load)?);
+    let identities =
+        BTreeMap::from_iter(inventory.topics.iter().map(|it| (&*it.name, &it.identity)));
+    let mut commits = Vec::new();
+    for group in groups {
+        let unknown = || format!("the store has no offsets of group {group} in these topics");
+        let offsets = inventory.group_offsets.get(group).ok_or_else(unknown)?;
+        let mut names = Vec::from_iter(offsets.iter().map(|it| it.topic.as_str()));
+        names.dedup();
+        for (name, state) in names.iter().zip(copies.states(None, &names)?) {
+            // In any other topic, these offsets would name other records.
+            if state != CopyState::Promoted(identities[name].clone()) {
+                let restore = this_command().without(&["group"]);
+                return Err(
+                    format!("topic {name} is not restored yet; first run: {restore}").into()
+                );
+            }
+        }
+        commits.extend(offsets.chunks(OFFSETS_PER_COMMIT).map(|offsets| (group, offsets)));
+    }
+    if !load.is_dry_run() {
+        commits.into_iter().try_for_each(|(group, offsets)| copies.commit(group, offsets))?;
+    }
+    let warnings = groups.iter().filter_map(|group| inventory.group_warnings.get(group)).flatten();
+    if load.wants_json() {
+        let warnings = Vec::from_iter(warnings);
+        cli::print_line(
+            json!({ "groups": groups, "dry_run": load.is_dry_run(), "warnings": warnings }),
+        );
+    } else {
+        warnings.for_each(|it| cli::note(&format!("warning: {}", it.replace('\n', " "))));
+        let verb = if load.is_dry_run() { "would restore" } else { "restored" };
+        cli::print_line(format!("{verb} the offsets of {} group(s)", groups.len()));
+    }
+    Ok(())
 }

@@ -14,9 +14,17 @@ pub(super) struct Selection {
     /// Append this to the topics' names, to restore them beside topics that exist.
     #[arg(long, value_name = "TEXT")]
     pub suffix: Option<String>,
-    /// Restore the deleted topic of each --topic, although a newer topic has its name.
+    /// Restore the last deleted topic of each --topic, although a newer topic has its name.
     #[arg(long, requires = "topics", conflicts_with = "unknown_segments")]
     pub deleted: bool,
+    /// Restore the topic with this id, if several have had the name of a --topic; repeatable.
+    #[arg(long = "topic-id", value_name = "ID", requires = "topics", conflicts_with_all = ["until", "unknown_segments"])]
+    pub topic_ids: Vec<String>,
+    /// Only give this group its offsets, after a restore has left it alone because it was running;
+    /// repeatable.
+    #[arg(long = "group", value_name = "GROUP",
+        conflicts_with_all = ["suffix", "skip_groups", "settings_only", "unknown_segments", "verify", "list", "lost_offsets"])]
+    pub groups: Vec<String>,
     /// Give groups their latest offsets, even if they then skip work whose output is not restored.
     #[arg(long, requires = "allow_data_loss", conflicts_with = "skip_groups")]
     pub latest_offsets: bool,
@@ -70,6 +78,7 @@ impl Selection {
         !self.skip_settings
             && !self.unknown_segments
             && self.topics.is_empty()
+            && self.groups.is_empty()
             && self.suffix.is_none()
     }
 }

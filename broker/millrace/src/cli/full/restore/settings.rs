@@ -6,12 +6,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
-use client::{Client, ClientError, ConfigResource, Configs, RemoteStore};
-use importer::SourceTopic;
+use client::{Client, ClientError, RemoteStore};
+use importer::{Inventory, listed};
 use metadata::{MetadataRecord, decode_records};
 use remote_archive::Archive;
 use security::{Acl, AclFilter, Principal, QuotaEntity, SealKey, SecurityRecord};
 
+use super::broker_configs::{self, BrokerConfigs};
 use super::selection::Selection;
 use super::source::age;
 
@@ -28,8 +29,7 @@ pub(super) struct Settings {
     quotas: Vec<(QuotaEntity, &'static str, f64)>,
     /// The credentials of each user, as they are sent.
     users: BTreeMap<String, Vec<String>>,
-    /// By node; `None` has those of the cluster.
-    configs: BTreeMap<Option<i32>, Vec<(String, Option<String>)>>,
+    pub configs: BrokerConfigs,
     /// What is not restored.
     pub warnings: Vec<String>,
 }
@@ -56,6 +56,13 @@ impl Settings {
             return if selection.settings_only { Err(absent.to_owned()) } else { Ok(settings) };
         };
         let mut records = decode_records(&catalog.records).map_err(unreadable)?;
+        if selection.until.is_some_and(|ms| ms < catalog.written_ms) {
+            settings.warnings.push(format!(
+                "the ACLs, roles, quotas, users and broker configs are those of {}, which is after \
+                 --until; the store keeps only the latest",
+                cli::show_time(catalog.written_ms)
+            ));
+        }
         // Consent to a loss is no consent to revoked passwords.
         let gives_up =
             stale.is_some() && selection.allow_data_loss && !selection.allow_stale_secrets;
@@ -120,8 +127,8 @@ impl Settings {
                 resource: metadata::ConfigResource::Broker(node),
                 changes,
             } => {
-                let changes = changes.into_iter().map(|it| (it.key, it.value));
-                self.configs.entry(node.map(|node| node.0)).or_default().extend(changes);
+                let changes = changes.into_iter().filter_map(|it| Some((it.key, it.value?)));
+                self.configs.0.entry(node.map(|node| node.0)).or_default().extend(changes);
             }
             _ => {
                 return Err(
@@ -133,44 +140,81 @@ impl Settings {
     }
 
     fn select_configs(&mut self, selection: &Selection) {
-        for configs in self.configs.values_mut() {
-            configs.retain(|(key, _)| {
+        for configs in self.configs.0.values_mut() {
+            configs.retain(|key, _| {
                 !(DRIVE_KEYS.contains(&key.as_str())
                     || selection.no_tiering && key == config::BACKUP_KEY)
             });
         }
-        self.configs.retain(|_, configs| !configs.is_empty());
-        let nodes = self.configs.keys().flatten().count();
-        if nodes > 0 && !selection.node_configs {
-            self.configs.retain(|node, _| node.is_none());
-            self.warnings.push(format!(
-                "the dynamic configs of {nodes} single node(s) may name the files and addresses of \
-                 the lost site; --node-configs restores them"
-            ));
+        self.configs.0.retain(|node, configs| match node {
+            _ if configs.is_empty() => false,
+            Some(id) if !selection.node_configs => {
+                self.warnings.push(format!(
+                    "not restored: {} of node {id}, because a node's configs may name the files and \
+                     addresses of the lost site; --node-configs restores them",
+                    broker_configs::listed(configs)
+                ));
+                false
+            }
+            _ => true,
+        });
+    }
+
+    /// Reports the users and quotas that the cluster keeps. Fails if it would reject the requests for
+    /// them or for the ACLs, which it gets only after the records.
+    pub fn check(&self, cluster: &mut Client, report: &mut Inventory) -> Result<(), String> {
+        let rejected = |count: usize, kind: &str, error: ClientError| {
+            format!(
+                "the store has {count} {kind}: {error}; or pass --skip-settings. Nothing was restored"
+            )
+        };
+        report.warnings.extend(self.warnings.iter().cloned());
+        if let Some(acl) = self.acls.first() {
+            let resource_name = Some(acl.resource_name.clone());
+            let described =
+                cluster.access().acls(&AclFilter { resource_name, ..AclFilter::default() });
+            described.map_err(|error| rejected(self.acls.len(), "ACL(s)", error))?;
         }
+        let kept =
+            self.existing_users(cluster).map_err(|it| rejected(self.users.len(), "user(s)", it))?;
+        if !kept.is_empty() {
+            let names = listed(&Vec::from_iter(kept));
+            report
+                .notes
+                .push(format!("these users exist already, and keep their passwords: {names}"));
+        }
+        let own = self
+            .existing_quotas(cluster)
+            .map_err(|it| rejected(self.quotas.len(), "quota(s)", it))?;
+        for ((entity, key, value), own) in self.quotas.iter().zip(own) {
+            if let Some(own) = own.filter(|own| own.total_cmp(value).is_ne()) {
+                let names = entity
+                    .components()
+                    .map(|(kind, name)| format!("{kind} {}", name.unwrap_or("(default)")));
+                let names = Vec::from_iter(names).join(" and ");
+                report
+                    .warnings
+                    .push(format!("not restored: {key}={value}, because {names} has {own}"));
+            }
+        }
+        Ok(())
     }
 
-    /// Fails if the cluster would reject the ACLs, which it gets only after the records.
-    pub fn check(&self, cluster: &mut Client) -> Result<(), String> {
-        let Some(acl) = self.acls.first() else { return Ok(()) };
-        let filter =
-            AclFilter { resource_name: Some(acl.resource_name.clone()), ..AclFilter::default() };
-        cluster.access().acls(&filter).map(drop).map_err(|error| {
-            let count = self.acls.len();
-            format!("the store has {count} ACL(s): {error}; or pass --skip-settings. Nothing was restored")
-        })
-    }
-
-    /// Adds what the cluster lacks, and returns warnings. ACLs come last, because they may take
-    /// rights from the user who restores.
-    pub fn apply(
-        &self,
-        cluster: &mut Client,
-        restored: &[SourceTopic],
-    ) -> Result<Vec<String>, ClientError> {
-        let mut warnings = self.apply_configs(cluster, restored)?;
-        warnings.extend(self.apply_users(cluster)?);
-        self.apply_quotas(cluster)?;
+    /// Adds the users, quotas, roles and ACLs that the cluster lacks, and returns warnings. ACLs come
+    /// last, because they may take rights from the user who restores.
+    pub fn apply(&self, cluster: &mut Client) -> Result<Vec<String>, ClientError> {
+        let (existing, mut warnings) = (self.existing_users(cluster)?, Vec::new());
+        let new = Vec::from_iter(self.users.iter().filter(|(user, _)| !existing.contains(*user)));
+        for users in new.chunks(REQUEST_ITEMS_MAX) {
+            let credentials =
+                Vec::from_iter(users.iter().flat_map(|(_, texts)| texts.iter().cloned()));
+            RemoteStore::of(cluster).restore_users(&credentials)?;
+        }
+        for ((entity, key, value), own) in self.quotas.iter().zip(self.existing_quotas(cluster)?) {
+            if own.is_none() {
+                cluster.access().alter_quotas(entity, &[(key, Some(*value))])?;
+            }
+        }
         for (role, members) in &self.roles {
             for members in members.chunks(REQUEST_ITEMS_MAX) {
                 cluster.access().set_role_members(role, members, true)?;
@@ -181,91 +225,28 @@ impl Settings {
         Ok(warnings)
     }
 
-    fn apply_users(&self, cluster: &mut Client) -> Result<Option<String>, ClientError> {
+    /// Those of the users that the cluster has too.
+    fn existing_users(&self, cluster: &mut Client) -> Result<BTreeSet<String>, ClientError> {
         if self.users.is_empty() {
-            return Ok(None);
+            return Ok(BTreeSet::new());
         }
-        let existing = cluster.access().scram_users()?;
-        let (kept, new): (Vec<_>, Vec<_>) =
-            self.users.iter().partition(|(user, _)| existing.contains_key(*user));
-        for users in new.chunks(REQUEST_ITEMS_MAX) {
-            let credentials =
-                Vec::from_iter(users.iter().flat_map(|(_, texts)| texts.iter().cloned()));
-            RemoteStore::of(cluster).restore_users(&credentials)?;
-        }
-        Ok(kept.first().map(|(first, _)| {
-            format!(
-                "{} user(s), such as {first}, exist already and keep their passwords",
-                kept.len()
-            )
-        }))
+        let existing = cluster.access().scram_users()?.into_keys();
+        Ok(existing.filter(|user| self.users.contains_key(user)).collect())
     }
 
-    fn apply_quotas(&self, cluster: &mut Client) -> Result<(), ClientError> {
+    /// The cluster's own value of each of the quotas.
+    fn existing_quotas(&self, cluster: &mut Client) -> Result<Vec<Option<f64>>, ClientError> {
         if self.quotas.is_empty() {
-            return Ok(());
+            return Ok(Vec::new());
         }
         let existing = cluster.access().quotas()?.into_iter().map(|it| (it.entity, it.limits));
         let existing = BTreeMap::from_iter(existing);
-        for (entity, key, value) in &self.quotas {
+        let own = self.quotas.iter().map(|(entity, key, _)| {
             let names =
                 entity.components().map(|(kind, name)| (kind.to_owned(), name.map(str::to_owned)));
-            if existing.get(&BTreeMap::from_iter(names)).is_none_or(|it| !it.contains_key(*key)) {
-                cluster.access().alter_quotas(entity, &[(key, Some(*value))])?;
-            }
-        }
-        Ok(())
-    }
-
-    fn apply_configs(
-        &self,
-        cluster: &mut Client,
-        restored: &[SourceTopic],
-    ) -> Result<Vec<String>, ClientError> {
-        let restored = BTreeSet::from_iter(restored.iter().map(|topic| &topic.name));
-        let has_others =
-            cluster.topics()?.iter().any(|it| !it.internal && !restored.contains(&it.name));
-        let (live, mut warnings) = (cluster.live_nodes()?, Vec::new());
-        for (node, configs) in &self.configs {
-            let (resource, source) = match *node {
-                None => (ConfigResource::BrokerDefaults, "cluster"),
-                Some(id) if live.iter().any(|it| it.id == id) => {
-                    (ConfigResource::Broker(id), "node")
-                }
-                Some(id) => {
-                    warnings
-                        .push(format!("not restored: the configs of node {id}, which is not live"));
-                    continue;
-                }
-            };
-            let mut cluster = Configs::of(cluster);
-            let (existing, mut configs) = (cluster.describe(&resource)?, configs.clone());
-            configs.retain(|(key, _)| {
-                !existing.iter().any(|it| it.name == *key && it.source == source)
-            });
-            // A default such as log.retention.ms would delete the records of those topics.
-            for (key, value) in
-                configs.extract_if(.., |(key, _)| has_others && key.starts_with("log."))
-            {
-                let is_shown = config::broker_key(&key).is_some();
-                let value = value.filter(|_| is_shown).unwrap_or_default();
-                warnings.push(format!(
-                    "not restored: {key}={value}, because the cluster has other topics"
-                ));
-            }
-            // Some keys are valid only together, and one that is rejected must not cost the others.
-            if !configs.is_empty() && cluster.alter(&resource, &configs, false).is_err() {
-                for config in configs.chunks(1) {
-                    match cluster.alter(&resource, config, false) {
-                        Err(error) if error.is_transient() => return Err(error),
-                        result => {
-                            warnings.extend(result.err().map(|it| format!("not restored: {it}")))
-                        }
-                    }
-                }
-            }
-        }
-        Ok(warnings)
+            existing.get(&BTreeMap::from_iter(names))?.get(*key).copied()
+        });
+        Ok(own.collect())
     }
 }
 
@@ -300,7 +281,7 @@ impl fmt::Display for Settings {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Settings { acls, roles, quotas, users, configs, warnings: _ } = self;
         let (acls, roles, quotas, users) = (acls.len(), roles.len(), quotas.len(), users.len());
-        let configs: usize = configs.values().map(Vec::len).sum();
+        let configs: usize = configs.0.values().map(BTreeMap::len).sum();
         write!(
             f,
             "{acls} ACL(s), {roles} role(s), {quotas} quota(s), {users} user(s) and {configs} broker config(s)"

@@ -6,7 +6,6 @@ use std::error::Error;
 use std::time::SystemTime;
 
 use bytes::Bytes;
-use client::Client;
 use importer::{BatchReader, ImportError, Inventory, Source, SourcePartition, SourceTopic};
 use metadata::SCHEMAS_TOPIC;
 use remote_archive::{
@@ -16,19 +15,6 @@ use remote_log::{CatalogTopic, TopicCatalog};
 
 use super::groups::{Choice, add_groups};
 use super::selection::Selection;
-use super::settings::Settings;
-
-/// Inherited values that decide which records a topic keeps. A topic gets them as overrides where
-/// the lost cluster's brokers had changed them.
-const INHERITED_KEYS: [&str; 7] = [
-    "cleanup.policy",
-    "retention.ms",
-    "retention.bytes",
-    "local.retention.ms",
-    "local.retention.bytes",
-    "max.message.bytes",
-    "message.timestamp.type",
-];
 
 pub(super) struct BucketSource {
     pub archive: Archive,
@@ -38,7 +24,6 @@ pub(super) struct BucketSource {
     /// In the order of the inventory's topics.
     partitions: Vec<Vec<ArchivedPartition>>,
     point: Option<PointInTime>,
-    settings: Option<Settings>,
     /// The number of the inventory's warnings that report something skipped.
     pub losses: usize,
 }
@@ -47,7 +32,6 @@ impl BucketSource {
     pub fn open(
         mut archive: Archive,
         selection: &Selection,
-        settings: Option<Settings>,
     ) -> Result<BucketSource, Box<dyn Error>> {
         if selection.allow_data_loss {
             archive.allow_data_loss();
@@ -74,9 +58,10 @@ impl BucketSource {
             }
             // The registry creates the topic itself.
             if topic.name == SCHEMAS_TOPIC && archived.iter().all(|it| it.bytes == 0) {
-                inventory
-                    .warnings
-                    .push("the schema registry's schemas are not in the store".into());
+                if archived.iter().any(|it| !it.missing.is_empty()) {
+                    let line = "the schema registry's schemas are not in the store";
+                    inventory.warnings.push(line.to_owned());
+                }
                 continue;
             }
             if let Some(point) = &mut point {
@@ -91,7 +76,7 @@ impl BucketSource {
                 name: topic.name.clone() + selection.suffix.as_deref().unwrap_or_default(),
                 identity: identity(&archive, topic, &archived) + origin,
                 replication: topic.replication_factor,
-                configs: configs(catalog, topic, selection.no_tiering),
+                configs: configs(topic, selection.no_tiering),
                 partitions: archived.iter().map(bounds).collect(),
             });
             partitions.push(archived);
@@ -102,16 +87,8 @@ impl BucketSource {
             }
             inventory.warnings.extend(torn_transactions(&archive, point));
         }
-        inventory.warnings.extend(settings.iter().flat_map(|it| it.warnings.clone()));
-        let mut source = BucketSource {
-            archive,
-            point_ms: None,
-            inventory,
-            partitions,
-            point,
-            settings,
-            losses: 0,
-        };
+        let mut source =
+            BucketSource { archive, point_ms: None, inventory, partitions, point, losses: 0 };
         let mut skipped = source.archive.take_skipped();
         if !selection.skip_groups && !selection.unknown_segments && !selection.settings_only {
             source.add_groups(&positions, selection, !skipped.is_empty())?;
@@ -119,12 +96,17 @@ impl BucketSource {
         skipped.extend(source.archive.take_skipped());
         source.losses = skipped.len();
         source.inventory.warnings.extend(skipped);
-        source.inventory.warnings.push(format!(
-            "the cluster last reported a change {}; what it accepted later and did not upload is \
-             missing too, and a transaction whose commit was not uploaded is aborted in that \
-             partition only",
-            age(reported_ms)
-        ));
+        if selection.until.is_none() {
+            let (time, age) = (cli::show_time(reported_ms), age(reported_ms));
+            source.inventory.notes.push(format!("the backup has the state of {time} ({age})"));
+            let is_short =
+                |it: &ArchivedPartition| it.missing.iter().any(|gap| gap.start >= it.end_offset);
+            if source.partitions.iter().flatten().any(is_short) {
+                let line =
+                    "a transaction whose commit was not uploaded is aborted in that partition only";
+                source.inventory.notes.push(line.to_owned());
+            }
+        }
         Ok(source)
     }
 
@@ -247,17 +229,8 @@ fn bounds(partition: &ArchivedPartition) -> SourcePartition {
     SourcePartition { log_start, end, bytes, first_timestamp_ms: partition.first_timestamp_ms }
 }
 
-fn configs(
-    catalog: &TopicCatalog,
-    topic: &CatalogTopic,
-    no_tiering: bool,
-) -> BTreeMap<String, String> {
-    let was_changed = |(key, value): &&(String, String)| {
-        INHERITED_KEYS.contains(&key.as_str())
-            && config::topic_key(key).is_some_and(|key| key.default != Some(value.as_str()))
-    };
-    let inherited = catalog.topic_defaults.iter().filter(was_changed);
-    let mut configs: BTreeMap<_, _> = inherited.chain(&topic.configs).cloned().collect();
+fn configs(topic: &CatalogTopic, no_tiering: bool) -> BTreeMap<String, String> {
+    let mut configs = BTreeMap::from_iter(topic.configs.iter().cloned());
     configs.retain(|key, _| {
         !no_tiering || ![config::TIERING_KEY, config::BACKUP_KEY].contains(&key.as_str())
     });
@@ -317,7 +290,7 @@ fn losses(
     ranges.map(line).collect()
 }
 
-fn now_ms() -> i64 {
+pub(super) fn now_ms() -> i64 {
     SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default().as_millis() as i64
 }
 
@@ -347,11 +320,6 @@ impl Source for BucketSource {
 
     fn finish(&self) -> Result<Vec<String>, ImportError> {
         Ok(self.archive.take_skipped())
-    }
-
-    fn configure(&self, cluster: &mut Client) -> Result<Vec<String>, ImportError> {
-        let Some(settings) = &self.settings else { return Ok(Vec::new()) };
-        Ok(settings.apply(cluster, &self.inventory.topics)?)
     }
 }
 
