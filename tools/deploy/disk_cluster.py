@@ -49,9 +49,6 @@ class Node(RemoteHost):
         file = self.root / "etc/millrace/server.properties"
         file.write_text(re.sub(f"(?m)^{re.escape(key)}=.*", f"{key}={value}", file.read_text()))
 
-    def setting(self, key: str) -> str:
-        return self.type(f"sed -n 's/^{key}=//p' /etc/millrace/server.properties").strip()
-
     def restart_with(self, *drives: str) -> None:
         self.configure("log.dirs", ",".join(f"/mnt/{drive}/millrace" for drive in drives))
         self.stop()

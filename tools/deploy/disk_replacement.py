@@ -143,8 +143,8 @@ def single_replica(page: Runbook, cluster: Cluster) -> Iterator[str]:
 
 
 def only_disk(page: Runbook, cluster: Cluster) -> Iterator[str]:
-    stop_service, nodes, recover, wait = (page.take("The node's only disk") for _ in range(4))
-    *others, node = cluster.nodes
+    stop_service, recover, start_service, wait = (page.take("The node's only disk") for _ in range(4))
+    node = cluster.nodes[-1]
     orders = Topic("orders", [3, 1, 2])
     type_command("millrace drive empty 3 /mnt/b/millrace; millrace drive empty 3 /mnt/c/millrace")
     node.restart_with("a")
@@ -158,21 +158,11 @@ def only_disk(page: Runbook, cluster: Cluster) -> Iterator[str]:
     node.type(stop_service)
     node.swap_disk("a")
     node.type("install -d -o millrace -g millrace -m 750 /mnt/a/millrace")
-    voters = node.setting("controller.quorum.voters").replace("3@", "4@")
-    node.configure("node.id", "4")
-    node.configure("controller.quorum.voters", voters)
+    eventually(lambda: type_command(f"{recover} --allow-data-loss"), cluster.nodes[0].node)
+    node.type(start_service)
     node.start()
-
-    def check_states() -> None:
-        rows = {line.split()[0]: line for line in type_command(nodes).splitlines()}
-        expect_mention(rows.get("3", ""), "away")
-        expect_mention(rows.get("4", ""), "alive")
-
-    eventually(check_states, node.node)
-    type_command(f"{recover} --allow-data-loss\n{wait}")
-    for other in others:
-        other.configure("controller.quorum.voters", voters)
-    expect(sorted(ask("millrace cluster info")["voters"]), [1, 2, 4])
-    type_command("millrace partition transfer-leader orders 0 --to 4")
+    type_command(wait)
+    expect(sorted(ask("millrace cluster info")["voters"]), [1, 2, 3])
+    type_command("millrace partition transfer-leader orders 0 --to 3")
     orders.check()
-    yield "the node rejoins under a new id, and gets the vote and all records"
+    yield "the node rejoins under its id, and regains its vote and all records"

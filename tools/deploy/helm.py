@@ -9,7 +9,7 @@ from typing import Any
 
 import yaml
 from containers import Container, Network, volume
-from host import BINARY, REPOSITORY, TIMEOUT_S, WORK, eventually, expect, expect_failure, expect_records, lines, run, sh
+from host import BINARY, REPOSITORY, WORK, eventually, expect, expect_failure, expect_records, lines, run, sh
 from runtimes import image
 
 CHART = REPOSITORY / "deploy/helm/millrace"
@@ -316,15 +316,14 @@ def checks() -> Iterator[str]:
     eventually(lambda: grown.run_pre_stop_hook(pods[0]))
     pods[0].stop()
     shutil.rmtree(volume(grown.pod_name(0)))
-    expect(grown.start(0).process.wait(TIMEOUT_S), 1)
-    eventually(lambda: run(BINARY, "cluster", "remove", "0", *connect))
     pods[0] = grown.start(0)
+    eventually(lambda: run(BINARY, "cluster", "recover", "--lost-nodes", "0", "--allow-data-loss", "--recreate-empty", *connect))
     grown.wait_until_ready(*pods)
     expect_records(run(BINARY, "consume", "orders", *connect), records)
     expect(in_maintenance(pods[0]), [])
     for pod in pods:
         pod.stop()
-    yield "a pod that has lost its volume joins again, out of maintenance, once its node has been removed"
+    yield "a pod that has lost its volume joins again, out of maintenance, once its node has been given up"
 
     for name, values in [("plain", {}), ("scram", SCRAM)]:
         release = Release(network, name, {**values, "replicas": 1})

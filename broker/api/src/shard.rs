@@ -10,7 +10,7 @@ use context::pools::SESSION_PARTITION_BYTES;
 use context::{ApiMetrics, ImageSubscriber, NodeContext, Router, ShardMetrics, Sharded};
 use groups::GroupShard;
 use metadata::{Image, ImageDelta};
-use recovery::{DriveContents, QuorumSurveyor, Recovery};
+use recovery::{DriveContents, LostNodes, Recovery};
 use replica::ReplicaShard;
 use runtime::shards::ShardId;
 use server::RunningServer;
@@ -53,7 +53,7 @@ pub struct ApiShard {
     /// The links to other clusters.
     pub links: Rc<LinkShard>,
     pub(crate) drive_contents: Rc<DriveContents>,
-    pub(crate) quorum_surveyor: Rc<QuorumSurveyor>,
+    pub(crate) lost_nodes: Rc<LostNodes>,
     /// Used on shard 0 only.
     pub(crate) telemetry: ClientTelemetry,
     /// The listeners, while they accept connections.
@@ -97,7 +97,7 @@ impl ApiShard {
             transactions: transactions.clone(),
             share: ShareShard::new(cluster, groups),
             links: LinkShard::new(cluster, groups, crate::handlers::topics::create_topics::decide),
-            quorum_surveyor: recovery.quorum.clone(),
+            lost_nodes: recovery.lost_nodes.clone(),
             drive_contents: recovery.drive_contents.clone(),
             telemetry: ClientTelemetry::new(&replicas.shard.node),
             server: RefCell::new(None),

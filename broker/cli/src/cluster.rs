@@ -120,15 +120,15 @@ pub enum Command {
     /// Remove a live or dead node: move its replicas, remove it as a voter and unregister it
     ///
     /// Stop the node when the command asks you to. The command can be interrupted and repeated at
-    /// any time. A node with the controller role takes the place of a removed voter. To give
-    /// everything to one new node, use `cluster replace`.
+    /// any time. A node with the controller role takes the place of a removed voter, and the removed
+    /// node's data directory cannot rejoin. To give everything to one new node, use `cluster replace`.
     #[command(after_help = examples!("millrace cluster remove 3"))]
     Remove(remove::Args),
     /// Give up lost nodes, and continue the cluster from the other nodes and the object store
     ///
-    /// The command shows what may be lost and asks first. It can be interrupted and repeated. If
-    /// most metadata voters are lost, start all surviving nodes, and run it on the host of one, as
-    /// a user who may write to that node's data directory.
+    /// The command shows what may be lost and asks first. Afterwards, install the lost nodes again
+    /// with the same configuration and empty data directories. If most metadata voters are lost, start
+    /// all surviving nodes, and run it with --data-dir on the host of one, which needs no login.
     #[command(after_help = examples!(
         "millrace cluster recover --lost-nodes 4,5 --dry-run",
         "millrace cluster recover --lost-nodes 4,5 --allow-data-loss",
@@ -210,7 +210,9 @@ pub fn run(command: Command) -> Result<()> {
             wait_for_nodes(&addresses, &target.security, nodes, Some(wait_max))
                 .map_err(|sentence| anyhow!(sentence))?;
             spinner.finish_and_clear();
-            done(connect.output, &format!("{nodes} nodes are alive"), &json!({ "alive": nodes }))
+            let alive = target.client()?.live_nodes()?.len();
+            let subject = if alive == 1 { "node is" } else { "nodes are" };
+            done(connect.output, &format!("{alive} {subject} alive"), &json!({ "alive": alive }))
         }
         Command::Balance { options, connect } => {
             balance_cluster(&mut connect.client()?, options, connect.output)

@@ -95,6 +95,17 @@ impl Connect {
         question::confirm(&format!("{action} on {place}{name}"), setting.as_deref())
     }
 
+    /// Whether `--yes` was given.
+    pub fn has_yes(&self) -> bool {
+        self.yes
+    }
+
+    /// Whether [`Self::confirm`] asks a question.
+    pub fn asks(&self) -> Result<bool> {
+        let setting = self.profile()?.and_then(|(_, mut profile)| profile.remove(CONFIRM_KEY));
+        Ok(!self.yes && setting.is_some_and(|it| it.eq_ignore_ascii_case("true")))
+    }
+
     /// The cluster as messages name it.
     pub fn cluster(&self) -> Result<String> {
         Ok(format!("cluster {}", address_in(&self.properties()?)))

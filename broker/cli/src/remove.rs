@@ -1,7 +1,7 @@
 //! `millrace cluster remove`: removes a node from the cluster permanently.
 //!
 //! The order keeps data safe throughout: the node is drained, removed from the metadata voters,
-//! replaced there by another controller, stopped (by the operator) and unregistered. Each step
+//! replaced there by another controller, stopped (by the operator) and unregistered for good. Each step
 //! checks the current state and does only what remains, so the command can be interrupted and
 //! repeated. A removal that would leave a partition or the metadata quorum without a majority is
 //! rejected before anything changes.
@@ -83,16 +83,16 @@ pub fn run(args: &Args) -> Result<()> {
     }
     removal.execute(&mut client)?;
     let (voters, intended) = replace_voters(&mut client, &[node])?;
-    note_weak_quorum(&voters, intended, "repeat this command");
+    note_weak_quorum(&voters, intended);
     done(output, &format!("node {node} is removed"), &json!({ "removed": node }))
 }
 
 /// Warns if a removal has left too few voters, or an even number.
-pub fn note_weak_quorum(voters: &[i32], intended: usize, next_step: &str) {
+pub fn note_weak_quorum(voters: &[i32], intended: usize) {
     if voters.len() < intended {
         note(&format!(
             "the metadata voters are now nodes {}, which tolerate fewer failures than {intended} \
-             did; start a node with the controller role and {next_step}",
+             did; the next new node with the controller role becomes a voter",
             list(voters)
         ));
     } else if voters.len().is_multiple_of(2) {
@@ -189,10 +189,7 @@ pub fn replace_voters(client: &mut Client, removed: &[i32]) -> Result<(Vec<i32>,
     // The quorum can take a node in maintenance only once it has a majority without that node.
     let InMaintenance(in_maintenance) = InMaintenance::fetch(client)?;
     candidates.sort_by_key(|it| in_maintenance.contains(&it.id));
-    let missing = report.voters_intended.saturating_sub(voters.len());
-    // One more must not turn an odd number into an even one, which fails more easily.
-    let mut added = missing.min(candidates.len());
-    added -= usize::from(added > 0 && (voters.len() + added).is_multiple_of(2));
+    let added = controller::voters_to_add(voters.len(), report.voters_intended, candidates.len());
     for candidate in candidates.into_iter().take(added) {
         match client.add_voter(candidate) {
             Err(error) if error.code() == Some(ErrorCode::PolicyViolation) => {
@@ -202,12 +199,7 @@ pub fn replace_voters(client: &mut Client, removed: &[i32]) -> Result<(Vec<i32>,
             added => added?,
         }
         voters.push(candidate.id);
-        note(&format!(
-            "node {} is now a metadata voter; if the nodes have controller.quorum.voters, list it \
-             there instead of node {}",
-            candidate.id,
-            list(removed)
-        ));
+        note(&format!("node {} is now a metadata voter", candidate.id));
     }
     voters.sort_unstable();
     Ok((voters, report.voters_intended))
@@ -220,7 +212,7 @@ fn unregister_if_stopped(client: &mut Client, node: i32) -> Result<bool> {
         return Ok(false);
     }
     let is_controller = brokers.iter().all(|broker| broker.id != node);
-    match client.unregister(node) {
+    match client.remove_for_good(node) {
         // Only this error shows that a dedicated controller is not fenced yet.
         Err(error) if is_controller && error.code() == Some(ErrorCode::InvalidRequest) => Ok(false),
         unregistered => Ok(unregistered.map(|()| true)?),

@@ -62,7 +62,7 @@ pub fn run(args: &Args) -> Result<()> {
     removal.execute(&mut client)?;
     let left: Vec<i32> = client.voters()?.iter().map(|voter| voter.id).collect();
     let intended = fetch_health(&mut client)?.voters_intended;
-    note_weak_quorum(&left, intended, "run `millrace cluster voter add`");
+    note_weak_quorum(&left, intended);
     let has_other_successor = left.iter().any(|id| voters.iter().all(|voter| voter.id != *id));
     let is_vote_settled = is_vote_due || (left.len() >= intended && !has_other_successor);
     let (sentence, replaced_by) = outcome(old, new, is_known, is_vote_settled);
@@ -94,11 +94,7 @@ fn move_vote(client: &mut Client, old: Option<Voter>, new: Option<Voter>) -> Res
     let Some(old) = old else { return Ok(()) };
     if let Some(new) = new {
         client.add_voter(new)?;
-        note(&format!(
-            "node {} is now a metadata voter; if the nodes have controller.quorum.voters, list it \
-             there instead of node {}",
-            new.id, old.id
-        ));
+        note(&format!("node {} is now a metadata voter", new.id));
     }
     Ok(client.remove_voter(old)?)
 }

@@ -4,7 +4,7 @@
 //! others like it. Silence proves nothing, because partitions must outlast a metadata outage. A node
 //! stops only on one of these:
 //!
-//! - A member rejects its connection because its directory is expelled, or given up (`given_up.rs`).
+//! - A member rejects its connection because its directory is barred, or given up (`given_up.rs`).
 //! - A member notifies it. Members dial removed nodes periodically, and when one of them connects.
 //! - Most metadata voters know its id with another directory. They no longer have its address then.
 //!
@@ -38,9 +38,9 @@ const PAUSE_MAX: Duration = Duration::from_secs(8);
 #[derive(Debug, Serialize, Deserialize)]
 struct Excluded {
     directory: TopicId,
-    /// The broker epoch of that registration. A node that was only removed may register again.
+    /// The broker epoch of that registration. A node that was only unregistered may register again.
     epoch: u64,
-    is_expelled: bool,
+    is_barred: bool,
 }
 
 impl PeerCall for Excluded {
@@ -87,10 +87,10 @@ impl Exclusion {
         part
     }
 
-    /// Whether a node may connect. One that was only removed may, so that it can register again.
+    /// Whether a node may connect. One that was only unregistered may, so that it can register again.
     pub fn admits(self: &Rc<Self>, node: NodeId, directory: TopicId) -> bool {
         let image = self.images.current();
-        if image.is_expelled_directory(node, directory) || self.given_up.contains(node, directory) {
+        if image.is_barred_directory(node, directory) || self.given_up.contains(node, directory) {
             return false;
         }
         if image.removed.contains_key(&node) {
@@ -114,7 +114,7 @@ impl Exclusion {
             return;
         }
         let own = image.nodes.get(&image.node).and_then(|own| own.peering.as_ref());
-        if notice.is_expelled {
+        if notice.is_barred {
             self.handle_expulsion(from);
         } else if node.is_ready() && own.is_none_or(|own| own.epoch <= notice.epoch) {
             self.stop(format!(
@@ -178,7 +178,7 @@ impl Exclusion {
         let notice = Excluded {
             directory: last.directory,
             epoch: last.epoch,
-            is_expelled: removed.expelled,
+            is_barred: image.is_barred_directory(node, last.directory),
         };
         // Usually nothing listens there any more.
         let _ = self.peers.call_address(&last.peer.0, last.peer.1, notice, CALL_TIMEOUT).await;

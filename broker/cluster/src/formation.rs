@@ -16,10 +16,12 @@ use std::time::Duration;
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use context::ShardContext;
+use controller::lost_quorum::was_rebuilt;
 use controller::{JoinStep, Joiners, form_cluster};
 use futures_util::future::LocalBoxFuture;
 use metadata::{
-    Image, METADATA_GROUP, METADATA_SHARD, MetadataRecord, NodeId, node_of, replica_of,
+    FormatVersion, Image, METADATA_GROUP, METADATA_SHARD, MetadataRecord, NodeId, node_of,
+    replica_of,
 };
 use raft_group::{ConfChange, MemberChange, Membership, ProposeError, RaftIndex};
 use replica::{GroupHost, Raft};
@@ -28,7 +30,7 @@ use runtime::time::{Instant, sleep};
 
 use crate::discovery::{ClusterView, FindLeader, JoinRequest, MetadataLog, metadata_voters};
 use crate::founding::{self, Beginning};
-use crate::messages::{JOIN_REJECTED, NOT_CONTROLLER};
+use crate::messages::{ID_IN_USE, JOIN_REJECTED, NOT_CONTROLLER};
 use crate::metadata_writer::MetadataWriter;
 use crate::peers::{Extended, Peers, address_of};
 use crate::registration::{Registration, StartError};
@@ -124,7 +126,7 @@ impl ClusterFormation {
         } else {
             return Ok(of(vec![me]));
         };
-        if formed == [me] {
+        if formed.iter().all(|voter| *voter == me) {
             let text = format!(
                 "node.id={} founded this cluster, but its data directory is missing; choose \
                  another node.id",
@@ -219,9 +221,18 @@ impl ClusterFormation {
                 (*host, *port) = (at, on);
             }
         }
+        let mut first_voters = first.map(|group| group.voters.to_vec()).unwrap_or_default();
+        // The voter of a rebuild may be lost later, and its successor cannot begin as the only voter.
+        // Other voters do as well, because a snapshot replaces them.
+        if let Some(now) = metadata_voters(&self.raft)
+            && was_rebuilt(&image)
+            && !first_voters.iter().any(|voter| now.contains(voter))
+        {
+            first_voters = now;
+        }
         ClusterView {
             leader: self.writer.metadata_leader(),
-            first_voters: first.map(|group| group.voters.to_vec()).unwrap_or_default(),
+            first_voters,
             nodes: nodes.into_iter().map(|(id, (host, port))| (id, host, port)).collect(),
         }
     }
@@ -249,7 +260,10 @@ impl ClusterFormation {
     fn handle_join(&self, Extended(join, supported): JoinRequest) -> Result<(), CallFailure> {
         let rejected = |reason: String| CallFailure::new(NOT_CONTROLLER, reason);
         let image = self.writer.latest();
-        join.check(&image, supported).map_err(|reason| CallFailure::new(JOIN_REJECTED, reason))?;
+        let is_temporary = supported.unwrap_or(FormatVersion::V1) >= image.format_version()
+            && !image.is_barred_directory(join.node, join.directory);
+        let code = if is_temporary { ID_IN_USE } else { JOIN_REJECTED };
+        join.check(&image, supported).map_err(|reason| CallFailure::new(code, reason))?;
         let replica = replica_of(join.node);
         let address = NodeAddress {
             host: join.peer.0.clone(),

@@ -109,9 +109,40 @@ fn agrees(known: &ClusterView, log: Option<&MetadataLog>, voters: &[NodeId]) -> 
         }
 }
 
+/// The voters with which the empty node `me` begins the log of the cluster that a peer has described.
+///
+/// If a first voter with this id has left the quorum since, the log removes it anyway. The node
+/// leaves it out from the beginning, or two such nodes could elect each other with their empty logs.
+pub(crate) fn first_voters_for(
+    me: NodeId,
+    known: &ClusterView,
+    log: Option<&MetadataLog>,
+) -> Option<Vec<NodeId>> {
+    let mut voters = known.first_voters.clone();
+    match log {
+        _ if voters.is_empty() => return None,
+        // The peer cannot tell yet.
+        Some(MetadataLog::Recovering) if voters.contains(&me) => return None,
+        Some(MetadataLog::Voters(now)) if !now.contains(&me) => voters.retain(|it| *it != me),
+        Some(_) | None => {}
+    }
+    Some(voters)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_node_that_reuses_the_id_of_a_first_voter_begins_without_a_vote() {
+        let [one, two, three] = [1, 2, 3].map(NodeId);
+        let known =
+            ClusterView { leader: None, first_voters: vec![one, two, three], nodes: Vec::new() };
+        let begin = |log: MetadataLog| first_voters_for(three, &known, Some(&log));
+        assert_eq!(begin(MetadataLog::Voters(vec![one, two])), Some(vec![one, two]));
+        assert_eq!(begin(MetadataLog::Voters(vec![one, three])), Some(vec![one, two, three]));
+        assert_eq!(begin(MetadataLog::Recovering), None);
+    }
 
     #[test]
     fn a_voter_with_a_log_of_its_own_prevents_a_new_cluster_even_before_it_has_applied_the_log() {

@@ -6,11 +6,11 @@
 //!
 //! - `formation.rs`: the voters create the metadata group; its first leader assigns the cluster id,
 //!   each node stores it (`cluster_id.rs`), and a node of another cluster exits;
-//! - `founding.rs`, `configured_voters.rs`: what `controller.quorum.voters` means at the first
+//! - `founding.rs`, `vacancies.rs`: what `controller.quorum.voters` means at the first
 //!   start, and later;
 //! - `predecessor.rs`: a node that has founded a cluster in place of a running one stops;
-//! - `registration.rs`, `discovery.rs`: a node registers its identity and addresses, and is
-//!   rejected if its id belongs to another directory;
+//! - `registration.rs`, `discovery.rs`: a node registers its identity and addresses, and waits
+//!   while its id belongs to another directory (`join_rejection.rs`);
 //! - `voters.rs`: adding and removing metadata voters at run time; `quorum.rs`: their progress;
 //! - `redundancy.rs`: the intended numbers of voters and replicas; `health`: problems and warnings;
 //! - `upgrade.rs`: a format version is finalized once every node supports it;
@@ -38,7 +38,6 @@ mod applied_metadata;
 mod balancing;
 pub mod capacity;
 mod cluster_id;
-pub mod configured_voters;
 mod discovery;
 mod disk_progress;
 mod entry_admission;
@@ -52,6 +51,7 @@ mod golden_tests;
 mod health;
 mod isr;
 mod isr_monitor;
+mod join_rejection;
 mod leader_announcer;
 mod leader_relay;
 mod leader_silence;
@@ -79,6 +79,7 @@ mod shard;
 mod start;
 mod startup;
 mod upgrade;
+mod vacancies;
 mod voters;
 mod watchdog;
 
@@ -116,4 +117,5 @@ pub use replica_reads::{CHUNK_BYTES, CheckpointedEnds, ReadBatches};
 pub use shard::ClusterShard;
 pub use startup::Startup;
 pub use upgrade::FormatUpgrades;
+pub use vacancies::Vacancies;
 pub use voters::Voters;

@@ -21,6 +21,8 @@ pub const LEADERS: u16 = 3;
 pub const NOT_CONTROLLER: u16 = 1;
 /// The node cannot be part of this cluster; the reason is a message for the operator.
 pub const JOIN_REJECTED: u16 = 20;
+/// The node id belongs to another data directory, until that is given up.
+pub const ID_IN_USE: u16 = 22;
 /// The lease has expired.
 pub const LEASE_EXPIRED: u16 = 2;
 /// The shard does not have the requested group, partition or data, or not yet.

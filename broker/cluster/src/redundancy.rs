@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use context::{Images, ShardContext};
 use controller::{QuorumSize, restore_replication};
-use metadata::METADATA_GROUP;
+use metadata::{METADATA_GROUP, NodeId};
 use replica::Raft;
 use runtime::time::sleep;
 
@@ -22,8 +22,12 @@ pub(crate) fn quorum_size(
     writer: &MetadataWriter,
 ) -> QuorumSize {
     let voters = raft.status(METADATA_GROUP).map_or(0, |it| it.membership.voters.len());
-    let configured = shard.node.config.quorum.voters.len();
-    QuorumSize::new(&writer.latest(), voters, configured)
+    QuorumSize::new(&writer.latest(), voters, &seeds(shard))
+}
+
+/// The nodes of `controller.quorum.voters`.
+pub(crate) fn seeds(shard: &ShardContext) -> Vec<NodeId> {
+    shard.node.config.quorum.voters.iter().map(|voter| NodeId(voter.node_id)).collect()
 }
 
 /// Runs as long as the metadata shard.

@@ -4,12 +4,15 @@
 //! unless it is a voter, and registers. It contacts the configured voters, the nodes known from its
 //! previous run, and `controller.quorum.bootstrap.servers`. Once its registration is applied
 //! locally, it has all earlier metadata. A node id belongs to the first data directory that used
-//! it; any other directory is rejected.
+//! it. An empty directory waits until the cluster has given that one up, and has no Raft log
+//! meanwhile, so it can neither vote nor be counted.
 
+use std::cell::Cell;
 use std::collections::BTreeSet;
 use std::rc::Rc;
 use std::time::Duration;
 
+use config::Endpoint;
 use context::{ShardContext, host_name};
 use controller::{Join, Trigger};
 use futures_util::future::join_all;
@@ -18,12 +21,14 @@ use metadata::{
 };
 use raft_group::GroupError;
 use replica::Raft;
-use rpc::{CallError, CallFailure, NodeAddress, PeerId, Rejection};
+use rpc::{CallError, CallFailure, NodeAddress, PeerId};
 use runtime::task::{self, Class};
 use runtime::time::{Instant, sleep};
 
-use crate::discovery::{ClusterView, FindLeader, JoinRequest};
-use crate::messages::JOIN_REJECTED;
+use crate::discovery::{ClusterView, FindLeader, JoinRequest, MetadataLog};
+use crate::founding::first_voters_for;
+use crate::join_rejection::JoinRejection;
+use crate::messages::NOT_CONTROLLER;
 use crate::metadata_writer::MetadataWriter;
 use crate::peers::{Extended, PeerCall, Peers};
 use crate::upgrade::FormatUpgrades;
@@ -34,6 +39,8 @@ const RETRY_AFTER: Duration = Duration::from_millis(100);
 const WARNING_INTERVAL: Duration = Duration::from_secs(10);
 /// Timeout of a call to another node.
 const CALL_TIMEOUT: Duration = Duration::from_secs(2);
+/// Delay between the attempts of a node whose id is in use, which may take hours.
+const ID_RETRY_AFTER: Duration = Duration::from_secs(1);
 
 /// Why a node could not take its place in the cluster.
 #[derive(Debug, thiserror::Error)]
@@ -46,26 +53,6 @@ pub enum StartError {
     Metadata(String),
 }
 
-/// Why another node rejects this one, with a message for the operator.
-enum JoinRejection {
-    /// The two nodes belong to different clusters.
-    Foreign(String),
-    /// This node cannot be part of the cluster.
-    Permanent(String),
-    /// A recovery has given up this directory, so most nodes that it knows may be gone.
-    Expelled(String),
-}
-
-impl JoinRejection {
-    fn into_message(self) -> String {
-        match self {
-            JoinRejection::Foreign(message)
-            | JoinRejection::Permanent(message)
-            | JoinRejection::Expelled(message) => message,
-        }
-    }
-}
-
 /// Finds the cluster and registers this node.
 pub(crate) struct Registration {
     shard: ShardContext,
@@ -73,6 +60,7 @@ pub(crate) struct Registration {
     peers: Rc<Peers>,
     writer: Rc<MetadataWriter>,
     upgrades: Rc<FormatUpgrades>,
+    warned_of_id_at: Cell<Option<Instant>>,
 }
 
 impl Registration {
@@ -89,6 +77,7 @@ impl Registration {
             peers: peers.clone(),
             writer: writer.clone(),
             upgrades: upgrades.clone(),
+            warned_of_id_at: Cell::new(None),
         })
     }
 
@@ -210,6 +199,10 @@ impl Registration {
                     match &rejection {
                         JoinRejection::Foreign(_) => foreign += 1,
                         JoinRejection::Permanent(_) => permanent += 1,
+                        JoinRejection::IdInUse(message) => {
+                            self.warn_of_used_id(message);
+                            continue;
+                        }
                         JoinRejection::Expelled(_)
                             if self.writer.latest().removed.contains_key(contact) =>
                         {
@@ -254,23 +247,29 @@ impl Registration {
         let Some(leader) = known.leader.filter(|leader| *leader != me) else { return Ok(false) };
         match self.ask(leader, self.join_request().await).await {
             Ok(joined) => Ok(joined.is_some()),
+            Err(JoinRejection::IdInUse(message)) => {
+                self.warn_of_used_id(&message);
+                Ok(false)
+            }
             Err(rejection) => Err(StartError::Metadata(rejection.into_message())),
         }
     }
 
-    /// Asks every configured voter and bootstrap server for its view of the metadata group.
-    async fn ask_all_servers(&self) -> Vec<Result<Option<ClusterView>, JoinRejection>> {
+    /// The configured voters and bootstrap servers, except this node.
+    fn servers(&self) -> impl Iterator<Item = &Endpoint> {
         let quorum = &self.shard.node.config.quorum;
         let voters = quorum.voters.iter().map(|voter| &voter.address);
         let own = quorum.peer_advertised.as_ref();
-        let servers = voters.chain(&quorum.bootstrap).filter(|server| Some(*server) != own);
-        let asked = servers.map(|server| async move {
-            let (host, port) = (server.host.as_str(), server.port);
-            let asked = self.peers.call_address(host, port, FindLeader, CALL_TIMEOUT);
-            let response = asked.await.map(|(_, Extended(known, _))| known);
-            self.check_response(&format!("the node at {server}"), response)
-        });
-        join_all(asked).await
+        voters.chain(&quorum.bootstrap).filter(move |server| Some(*server) != own)
+    }
+
+    /// Asks a server for its view of the metadata group.
+    async fn ask_server(
+        &self,
+        server: &Endpoint,
+    ) -> Result<Option<(PeerId, Extended<ClusterView, MetadataLog>)>, JoinRejection> {
+        let asked = self.peers.call_address(&server.host, server.port, FindLeader, CALL_TIMEOUT);
+        self.check_response(&format!("the node at {server}"), asked.await)
     }
 
     /// Fails if the configured servers belong to another cluster. A node that leads the metadata
@@ -280,32 +279,69 @@ impl Registration {
             return Ok(()); // Any other node contacts them while it looks for the leader.
         }
         let mut foreign = None;
-        for response in self.ask_all_servers().await {
+        for response in join_all(self.servers().map(|server| self.ask_server(server))).await {
             match response {
                 Ok(Some(_)) => return Ok(()),
                 Err(JoinRejection::Foreign(message)) => foreign = Some(message),
-                Ok(None) | Err(JoinRejection::Permanent(_) | JoinRejection::Expelled(_)) => {}
+                Ok(None) | Err(_) => {}
             }
         }
         foreign.map_or(Ok(()), |message| Err(StartError::Metadata(message)))
     }
 
-    /// The initial voters of an existing cluster, for a voter with an empty directory.
+    /// The voters with which an empty directory begins the log of an existing cluster. Once a node has
+    /// reported that the id is in use, there is such a cluster, and this waits until the id is free.
     pub async fn find_formed_cluster(&self) -> Result<Option<Vec<NodeId>>, StartError> {
-        let mut permanent = None;
-        for response in self.ask_all_servers().await {
-            match response {
-                Ok(Some(known)) if !known.first_voters.is_empty() => {
-                    self.record_addresses(&known);
-                    return Ok(Some(known.first_voters));
+        let quorum = &self.shard.node.config.quorum;
+        // A node that may found a cluster has its own rule for other clusters.
+        let only_joins = quorum.voters.is_empty() && !quorum.standalone;
+        let mut id_in_use = None;
+        loop {
+            let mut permanent = None;
+            for response in join_all(self.servers().map(|server| self.introduce(server))).await {
+                match response {
+                    Ok(Some(voters)) => return Ok(Some(voters)),
+                    Ok(None) => {}
+                    Err(JoinRejection::Foreign(_)) if !only_joins => {}
+                    Err(JoinRejection::IdInUse(message)) => id_in_use = Some(message),
+                    Err(rejection) => permanent = Some(rejection.into_message()),
                 }
-                Err(JoinRejection::Permanent(message) | JoinRejection::Expelled(message)) => {
-                    permanent = Some(message)
-                }
-                Ok(_) | Err(JoinRejection::Foreign(_)) => {}
             }
+            match (permanent, &id_in_use) {
+                (Some(message), _) => return Err(StartError::Metadata(message)),
+                (None, None) => return Ok(None),
+                (None, Some(message)) => self.warn_of_used_id(message),
+            }
+            sleep(ID_RETRY_AFTER).await;
         }
-        permanent.map_or(Ok(None), |message| Err(StartError::Metadata(message)))
+    }
+
+    /// The voters to begin with, if the server has a cluster whose metadata admits this directory.
+    async fn introduce(&self, server: &Endpoint) -> Result<Option<Vec<NodeId>>, JoinRejection> {
+        let view = self.ask_server(server).await?;
+        if view.is_none_or(|(_, Extended(known, _))| known.first_voters.is_empty()) {
+            return Ok(None);
+        }
+        let (host, port, join) = (server.host.as_str(), server.port, self.join_request().await);
+        let joined = match self.peers.call_address(host, port, join, CALL_TIMEOUT).await {
+            // Every node checks the directory first.
+            Ok(_) | Err(CallError::Failed(CallFailure { code: NOT_CONTROLLER, .. })) => Ok(()),
+            Err(error) => Err(error),
+        };
+        if self.check_response(&format!("the node at {server}"), joined)?.is_none() {
+            return Ok(None);
+        }
+        // The first view may be from before the recovery that has freed the id.
+        let Some((peer, Extended(known, log))) = self.ask_server(server).await? else {
+            return Ok(None);
+        };
+        if let Some(connections) = self.peers.connections()
+            && self.shard.node.config.quorum.voters.is_empty()
+        {
+            connections.prefer_address(peer.node, host, port);
+        }
+        self.record_addresses(&known);
+        Ok(first_voters_for(self.shard.node.node_id(), &known, log.as_ref()))
     }
 
     /// The other nodes that this node knows. Also sets their peer addresses where missing.
@@ -361,6 +397,7 @@ impl Registration {
                     return Ok(Some(known));
                 }
                 Ok(None) => {}
+                Err(JoinRejection::IdInUse(message)) => self.warn_of_used_id(&message),
                 Err(reason) => rejection = Some(reason),
             }
         }
@@ -374,10 +411,8 @@ impl Registration {
     pub async fn find_first_voters(&self) -> Result<Vec<NodeId>, StartError> {
         let mut warned_at = Instant::now();
         loop {
-            if let Some(known) = self.ask_bootstrap_servers().await?
-                && !known.first_voters.is_empty()
-            {
-                return Ok(known.first_voters);
+            if let Some(voters) = self.find_formed_cluster().await? {
+                return Ok(voters);
             }
             if warned_at.elapsed() >= WARNING_INTERVAL {
                 warned_at = Instant::now();
@@ -410,36 +445,24 @@ impl Registration {
         who: &str,
         response: Result<T, CallError>,
     ) -> Result<Option<T>, JoinRejection> {
-        let rejected = match response {
-            Ok(response) => return Ok(Some(response)),
-            Err(CallError::Rejected(rejected)) => rejected,
-            Err(CallError::Failed(CallFailure { code: JOIN_REJECTED, reason })) => {
-                return Err(JoinRejection::Permanent(reason));
+        match JoinRejection::check(&self.shard.node.config, who, response) {
+            // Only a directory that has been registered was superseded. Any other waits for its id.
+            Err(JoinRejection::IdInUse(message)) if self.knows_its_directory() => {
+                Err(JoinRejection::Permanent(message))
             }
-            Err(error) => {
-                tracing::debug!(peer = who, %error, "no response from peer");
-                return Ok(None);
-            }
-        };
-        let (dir, me) = (self.shard.node.config.data_dir.display(), self.shard.node.node_id().0);
-        match rejected {
-            Rejection::ForeignCluster => Err(JoinRejection::Foreign(format!(
-                "{dir} belongs to another cluster than {who}; name the voters of its own cluster, \
-                 or keep this directory and use a new one"
-            ))),
-            Rejection::UsedNodeId => Err(JoinRejection::Permanent(format!(
-                "node.id={me} is used by a node with another data directory than {dir}; choose \
-                 another id, or remove that node first"
-            ))),
-            Rejection::Expelled => {
-                Err(JoinRejection::Expelled(metadata::expulsion_message(NodeId(me))))
-            }
-            // The server list includes this node.
-            Rejection::OwnNodeId => Ok(None),
-            other => {
-                tracing::warn!(peer = who, "peer rejected the connection: {other}");
-                Ok(None)
-            }
+            checked => checked,
+        }
+    }
+
+    /// Logs why the node waits, at most once in a [`WARNING_INTERVAL`].
+    fn warn_of_used_id(&self, message: &str) {
+        if self.warned_of_id_at.get().is_none_or(|at| at.elapsed() >= WARNING_INTERVAL) {
+            self.warned_of_id_at.set(Some(Instant::now()));
+            tracing::warn!(
+                "waiting for this node's id: {message}. If that directory is lost, run `millrace \
+                 cluster recover --lost-nodes {}`; this node then joins by itself",
+                self.shard.node.node_id().0
+            );
         }
     }
 }

@@ -28,6 +28,7 @@ use crate::registration::Registration;
 use crate::replica_events::ReplicaEvents;
 use crate::startup::Startup;
 use crate::upgrade::FormatUpgrades;
+use crate::vacancies::Vacancies;
 use crate::voters::Voters;
 
 /// Owns the cluster parts of one shard. Constructors and the wiring pick from it what they use.
@@ -58,6 +59,8 @@ pub struct ClusterShard {
     pub startup: Rc<Startup>,
     /// Adds and removes the voters of the metadata group.
     pub voters: Rc<Voters>,
+    /// Gives vacant votes to nodes with the controller role.
+    pub vacancies: Rc<Vacancies>,
     /// Finalizes format versions.
     pub upgrades: Rc<FormatUpgrades>,
     /// Collects the problems of the nodes.
@@ -105,13 +108,14 @@ impl ClusterShard {
             &replicas.group_host,
             &registration,
         );
-        let voters = Voters::new(shard, images, raft, &peers, &writer, &formation);
+        let voters = Voters::new(shard, raft, &peers, &writer, &formation);
         let liveness = Liveness::new(shard, raft, &peers, &writer, &voters);
         let events =
             ReplicaEvents::new(shard, &peers, &writer, &quorum, &liveness, &formation, &leaders);
         let unclean = UncleanElector::new(shard, images, &peers, &writer);
         let prober = Prober::new(replicas, &peers, &transfers);
         let given_up = GivenUp::new(shard, &peers);
+        let health = Health::new(replicas, &quorum, &peers, &writer, &upgrades, &prober);
         Rc::new(ClusterShard {
             replicas: replicas.clone(),
             leases: Leases::new(shard, &peers, &writer),
@@ -126,7 +130,8 @@ impl ClusterShard {
                 &quorum,
             ),
             peer_failures: PeerFailures::new(raft, &peers, &writer, &isr, &prober),
-            health: Health::new(replicas, &quorum, &peers, &writer, &upgrades, &prober),
+            vacancies: Vacancies::new(shard, raft, &writer, &voters, &health),
+            health,
             restart_check: RestartCheck::new(replicas, &peers, &prober),
             startup: Startup::new(shard, images, raft, &peers, &writer, &registration, &upgrades),
             driver: ReassignmentDriver::new(shard, images, &peers, &writer, &unclean),

@@ -3,14 +3,13 @@
 //! Lives on: the metadata shard of the metadata leader; other nodes forward to it.
 //! `controller::PendingVoterChange` has the rules.
 
-use std::mem;
 use std::rc::Rc;
 use std::time::Duration;
 
-use context::{Images, ShardContext};
+use context::ShardContext;
 use controller::{
-    Change, ChangeError, PendingVoterChange, UnregisterError, VOTER_CHANGE_MAX, VoterChange,
-    VoterChangeError, VoterStep, intent_record, reason_to_stay_learner,
+    Change, ChangeError, PendingVoterChange, UnregisterError, VoterChange, VoterChangeError,
+    VoterStep, intent_record,
 };
 use futures_util::future::LocalBoxFuture;
 use metadata::{Image, METADATA_GROUP, METADATA_SHARD, NodeId, replica_of};
@@ -23,18 +22,18 @@ use runtime::time::{Instant, sleep, timeout};
 use crate::formation::ClusterFormation;
 use crate::metadata_writer::MetadataWriter;
 use crate::methods::Method;
-use crate::peers::{PeerCall, Peers};
+use crate::peers::{Extended, PeerCall, Peers};
 
 /// Interval for polling the progress of a change.
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
 /// How long a leader waits for its leadership transfer.
 const TRANSFER_TIMEOUT: Duration = Duration::from_secs(2);
-/// Delay between a node's attempts to become a voter.
-const JOIN_RETRY_DELAY: Duration = Duration::from_secs(5);
-/// Interval at which a node checks whether it should become a voter.
-const VOTER_CHECK_INTERVAL: Duration = Duration::from_millis(500);
 
-impl PeerCall for VoterChange {
+/// A change, and the number of voters from which on an addition is skipped. Only the leader can
+/// check that number, because several nodes may ask for one vacant vote at once.
+type ChangeVoters = Extended<VoterChange, usize>;
+
+impl PeerCall for ChangeVoters {
     const METHOD: Method = Method::ChangeVoters;
     type Response = Result<(), VoterChangeError>;
 }
@@ -42,7 +41,6 @@ impl PeerCall for VoterChange {
 /// Adds and removes the voters of the metadata group.
 pub struct Voters {
     shard: ShardContext,
-    images: Images,
     raft: Rc<Raft>,
     peers: Rc<Peers>,
     writer: Rc<MetadataWriter>,
@@ -54,7 +52,6 @@ pub struct Voters {
 impl Voters {
     pub(crate) fn new(
         shard: &ShardContext,
-        images: &Images,
         raft: &Rc<Raft>,
         peers: &Rc<Peers>,
         writer: &Rc<MetadataWriter>,
@@ -62,7 +59,6 @@ impl Voters {
     ) -> Rc<Voters> {
         let part = Rc::new(Voters {
             shard: shard.clone(),
-            images: images.clone(),
             raft: raft.clone(),
             peers: peers.clone(),
             writer: writer.clone(),
@@ -70,7 +66,7 @@ impl Voters {
             changing: Semaphore::new(1),
         });
         if shard.id == METADATA_SHARD {
-            peers.register(&part, async |call: VoterChange, it: Rc<Self>| {
+            peers.register(&part, async |call: ChangeVoters, it: Rc<Self>| {
                 it.change_voters_here(call).await
             });
         }
@@ -82,11 +78,21 @@ impl Voters {
         &self,
         change: VoterChange,
     ) -> LocalBoxFuture<'_, Result<(), VoterChangeError>> {
+        self.change_voters_below(change, None)
+    }
+
+    /// Like [`Voters::change_voters`], but adds no voter to a quorum that has `voters_max`.
+    pub(crate) fn change_voters_below(
+        &self,
+        change: VoterChange,
+        voters_max: Option<usize>,
+    ) -> LocalBoxFuture<'_, Result<(), VoterChangeError>> {
         Box::pin(async move {
             if !self.peers.is_clustered() || self.is_single_node() {
                 return Err(VoterChangeError::Alone);
             }
             let limit = change.timeout();
+            let change = Extended(change, voters_max);
             let deadline = Instant::now() + limit;
             loop {
                 let leader = self.writer.metadata_leader();
@@ -125,54 +131,22 @@ impl Voters {
             && self.formation.joiners.borrow().is_empty()
     }
 
-    /// Adds this node to the voters, retrying until it succeeds. Runs once, so that a later removal
-    /// is not undone.
-    pub(crate) async fn join_voters(&self) {
-        let me = self.shard.node.node_id();
-        let votes = || {
-            let status = self.raft.status(METADATA_GROUP);
-            status.is_some_and(|status| status.membership.has_voter(replica_of(me)))
-        };
-        let mut logged = "";
-        while !votes() {
-            if let Some(reason) = self.reason_to_stay_learner() {
-                if mem::replace(&mut logged, reason) != reason {
-                    tracing::warn!("{reason}");
-                }
-                sleep(VOTER_CHECK_INTERVAL).await;
-                continue;
-            }
-            let timeout_ms = u64::try_from(VOTER_CHANGE_MAX.as_millis()).unwrap_or(u64::MAX);
-            let (node, directory) = (me, self.shard.data.identity.directory);
-            let change = VoterChange { add: true, node, directory, timeout_ms };
-            match self.change_voters(change).await {
-                Ok(()) => return tracing::info!("this node is now a metadata voter"),
-                Err(VoterChangeError::Duplicate { .. }) => return,
-                Err(error) => {
-                    tracing::warn!(%error, "failed to become a metadata voter; will retry")
-                }
-            }
-            sleep(JOIN_RETRY_DELAY).await;
-        }
-    }
-
-    /// The reason why this node should not become a voter yet, if any.
-    fn reason_to_stay_learner(&self) -> Option<&'static str> {
-        let voters = self.raft.status(METADATA_GROUP)?.membership.voters.len();
-        reason_to_stay_learner(&self.images.current(), voters)
-    }
-
-    async fn change_voters_here(&self, change: VoterChange) -> Result<(), VoterChangeError> {
-        let limit = change.timeout();
+    async fn change_voters_here(
+        &self,
+        Extended(change, voters_max): ChangeVoters,
+    ) -> Result<(), VoterChangeError> {
         let late = || VoterChangeError::TimedOut("another voter change is in progress".to_owned());
         let changed = async {
             let _permit = self.changing.acquire(1).await;
-            self.apply(&change).await
+            let voters = self.led_metadata()?.membership.voters.len();
+            if voters_max.is_none_or(|most| voters < most) {
+                self.apply(&change).await?;
+                let verb = if change.add { "added" } else { "removed" };
+                tracing::info!(node = change.node.0, "metadata voter {verb}");
+            }
+            Ok(())
         };
-        timeout(limit, changed).await.unwrap_or_else(|_| Err(late()))?;
-        let verb = if change.add { "added" } else { "removed" };
-        tracing::info!(node = change.node.0, "metadata voter {verb}");
-        Ok(())
+        timeout(change.timeout(), changed).await.unwrap_or_else(|_| Err(late()))
     }
 
     async fn apply(&self, change: &VoterChange) -> Result<(), VoterChangeError> {
@@ -275,18 +249,23 @@ impl Voters {
     }
 
     /// Unregisters a node, unless it is a voter as far as this node knows; on the metadata shard.
+    /// `is_for_good` also bars its data directory.
     ///
     /// # Errors
     /// [`ChangeError`]; the change may still take effect.
     pub async fn unregister(
         &self,
         node: NodeId,
+        is_for_good: bool,
     ) -> Result<Result<(), UnregisterError>, ChangeError> {
         let raft = self.raft.clone();
         let unregister = move |image: &Image| {
             let status = raft.status(METADATA_GROUP);
             let is_voter = status.is_some_and(|it| it.membership.has_voter(replica_of(node)));
-            controller::unregister(image, node, is_voter)
+            match is_for_good {
+                true => controller::remove_for_good(image, node, is_voter),
+                false => controller::unregister(image, node, is_voter),
+            }
         };
         self.writer.change_here(unregister).await
     }

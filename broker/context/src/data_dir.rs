@@ -192,8 +192,7 @@ pub fn checkpoint_path(dir: &Path, stream: u16) -> PathBuf {
     stream_dir(dir, stream).join("checkpoint")
 }
 
-/// A marker that exists once the node has been a metadata voter since it was added to
-/// `controller.quorum.voters`.
+/// A marker that exists once the node has had its chance to become a metadata voter.
 pub fn voter_marker_path(dir: &Path) -> PathBuf {
     dir.join(PRIVATE).join("configured-voter")
 }

@@ -44,13 +44,15 @@ pub use maintenance::{
     check_spares_maintenance, disable_maintenance, enable_maintenance,
 };
 pub use majority::{has_majority, needed_in_maintenance};
-pub use redundancy::{QuorumSize, intent_record, regaining_partitions, restore_replication};
+pub use redundancy::{
+    QuorumSize, intent_record, regaining_partitions, restore_replication, voters_to_add,
+};
 pub use registration::{form_cluster, register};
 pub use retirement::{GroupRetirement, retire_groups};
 pub use sessions::{Fencing, HEARTBEAT_INTERVAL_MAX, Sessions};
-pub use unregistration::{UnregisterError, unregister};
+pub use unregistration::{UnregisterError, remove_for_good, unregister};
 pub use upgrade::{FormatSupport, Trigger, Upgrade, UpgradeError};
 pub use voters::{
-    PendingVoterChange, VOTER_CHANGE_MAX, VoterChange, VoterChangeError, VoterStep,
+    PendingVoterChange, VOTER_CHANGE_MAX, VOTERS_MAX, VoterChange, VoterChangeError, VoterStep,
     reason_to_stay_learner,
 };

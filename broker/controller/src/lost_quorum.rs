@@ -12,10 +12,17 @@ use serde::{Deserialize, Serialize};
 use crate::intent_record;
 use crate::unclean::{RecoveryError, check_known};
 
+const SKIPPED_MIN: u64 = 1 << 32;
+
 /// The lost nodes may have used producer ids and metadata indexes that no survivor has seen. Both
 /// skip this many. The voter of an unfinished rebuild may be lost too, so each lost node counts.
 fn skipped(lost: &BTreeSet<NodeId>) -> u64 {
-    (lost.len().max(1) as u64) << 32
+    lost.len().max(1) as u64 * SKIPPED_MIN
+}
+
+/// Whether the metadata log has been restarted, so that every new member begins with a snapshot.
+pub fn was_rebuilt(image: &Image) -> bool {
+    image.index >= SKIPPED_MIN
 }
 
 /// What a surviving node knows of the metadata group.

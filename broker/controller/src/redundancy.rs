@@ -2,13 +2,13 @@
 //! that a recovery has taken.
 //!
 //! Replicas are added by ordinary reassignments. Voters are not added here, because that would undo
-//! an operator's RemoveRaftVoter; `millrace cluster remove` replaces them.
+//! an operator's RemoveRaftVoter; `broker/cluster/src/vacancies.rs` replaces those that are lost.
 
 use std::collections::BTreeMap;
 
 use metadata::{
-    FormatVersion, Image, MetadataRecord, PartitionId, PartitionRoom, Redundancy, RedundancyRecord,
-    raise_replication,
+    FormatVersion, Image, MetadataRecord, NodeId, PartitionId, PartitionRoom, Redundancy,
+    RedundancyRecord, raise_replication,
 };
 
 use crate::Change;
@@ -27,11 +27,13 @@ pub struct QuorumSize {
 }
 
 impl QuorumSize {
-    /// The size of a quorum of `voters`, of which `controller.quorum.voters` lists `configured`.
-    pub fn new(image: &Image, voters: usize, configured: usize) -> QuorumSize {
+    /// The size of a quorum of `voters`. `seeds` are the nodes of `controller.quorum.voters`.
+    pub fn new(image: &Image, voters: usize, seeds: &[NodeId]) -> QuorumSize {
         // A node that was recovered to stay alone has no voter to remove that would end the intent.
         let recorded = if image.nodes.len() > 1 { image.redundancy.voters() } else { 0 };
-        let configured = configured.min(VOTERS_MAX);
+        // Once the voters have changed, the list only tells of nodes that have yet to join.
+        let coming = seeds.iter().filter(|node| !image.knows_node(**node)).count();
+        let configured = VOTERS_MAX.min(if recorded == 0 { seeds.len() } else { voters + coming });
         QuorumSize { voters, intended: largest_odd(recorded.max(configured).max(voters)) }
     }
 
@@ -44,6 +46,12 @@ impl QuorumSize {
 /// An even number of voters or replicas tolerates no more failures than one fewer.
 fn largest_odd(count: usize) -> usize {
     count.saturating_sub(1) | 1
+}
+
+/// How many of the `candidates` a quorum of `voters` takes on its way to the `intended` size. It
+/// does not end at an even number, which fails more easily.
+pub fn voters_to_add(voters: usize, intended: usize, candidates: usize) -> usize {
+    largest_odd(intended.min(voters + candidates)).saturating_sub(voters)
 }
 
 /// The record to commit before a quorum of `voters` gains or loses one, if its intended size changes.
@@ -120,7 +128,7 @@ fn regain_replicas(image: &Image) -> Vec<MetadataRecord> {
 mod tests {
     use std::sync::Arc;
 
-    use metadata::{BrokerRecord, NodeId, PartitionRecord, RaftGroupId, TopicId};
+    use metadata::{BrokerRecord, PartitionRecord, RaftGroupId, TopicId};
 
     use super::*;
 
@@ -180,6 +188,23 @@ mod tests {
         let finish = MetadataRecord::FinishReassignment { topic: ID.topic, index: 0, partition };
         image.apply(&finish).unwrap();
         assert_eq!(regain_replicas(&image), [RedundancyRecord::settle(ID.topic)]);
+    }
+
+    #[test]
+    fn seeds_that_have_left_the_cluster_or_the_quorum_are_not_missing_voters() {
+        let (mut image, seeds) = (image(5, 0), [1, 2, 3, 4, 5, 6, 7].map(NodeId));
+        image.apply_all(&Vec::from_iter(intent_record(&image, 3, false))).unwrap();
+        image.apply(&MetadataRecord::ExpelNode { node: NodeId(2) }).unwrap();
+        assert_eq!(QuorumSize::new(&image, 3, &seeds[..5]).missing(), 0);
+        assert_eq!(QuorumSize::new(&image, 2, &seeds[..5]).missing(), 1);
+        assert_eq!(QuorumSize::new(&image, 3, &seeds).missing(), 2, "nodes 6 and 7 are coming");
+    }
+
+    #[test]
+    fn vacancies_are_filled_up_to_an_odd_number() {
+        let added = [(1, 3, 1), (1, 3, 4), (2, 3, 1), (1, 5, 3), (2, 5, 0), (4, 3, 1)]
+            .map(|(voters, intended, candidates)| voters_to_add(voters, intended, candidates));
+        assert_eq!(added, [0, 2, 1, 2, 0, 0]);
     }
 
     #[test]

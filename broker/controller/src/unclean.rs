@@ -49,8 +49,8 @@ pub enum RecoveryError {
         "node {node} is alive; stop it for good, or take it out with `millrace cluster remove`"
     )]
     Alive { node: i32 },
-    #[error("node {node} is a metadata voter; remove it from the voters first")]
-    Votes { node: i32 },
+    #[error("node {node} cannot be removed from the metadata voters: {reason}")]
+    Votes { node: i32, reason: String },
     #[error(
         "node {node} is down and may have the most complete replica of {partition}; start it, or \
          name it as lost too"
@@ -114,8 +114,7 @@ pub(crate) fn check_known(image: &Image, lost: &BTreeSet<NodeId>) -> Result<(), 
     if image.format_version() < FormatVersion::V9 {
         return Err(RecoveryError::FormatVersion);
     }
-    let is_unknown =
-        |id: &&NodeId| !image.nodes.contains_key(*id) && !image.removed.contains_key(*id);
+    let is_unknown = |id: &&NodeId| !image.knows_node(**id);
     lost.iter().find(is_unknown).map_or(Ok(()), |id| Err(RecoveryError::Unknown { node: id.0 }))
 }
 

@@ -4,8 +4,11 @@
 //! takes over its replicas ([`Image::check_directory`]): such a replica would have forgotten its
 //! votes and its acknowledged entries. Reassignments to the node are cancelled, except unclean
 //! elections, and its Raft groups without partitions are retired.
+//!
+//! As in Kafka, a node that is only unregistered may register again. `millrace cluster remove` also
+//! bars its directory.
 
-use metadata::{Image, MetadataRecord, NodeId, PartitionId};
+use metadata::{FormatVersion, Image, MetadataRecord, NodeId, PartitionId, UncleanRecord};
 
 use crate::Change;
 
@@ -47,6 +50,29 @@ pub fn unregister(image: &Image, id: NodeId, votes: bool) -> Change<Result<(), U
     records
         .extend(unused.map(|group| MetadataRecord::ChangeRaftGroup { group, voters: Vec::new() }));
     Change { records, response: Ok(()) }
+}
+
+/// Like [`unregister`], and bars the node's directory, also if it is unregistered already. A
+/// directory with a replica is not barred, because that replica may be the last one.
+pub fn remove_for_good(
+    image: &Image,
+    id: NodeId,
+    votes: bool,
+) -> Change<Result<(), UnregisterError>> {
+    let mut change = unregister(image, id, votes);
+    let known = match image.removed.get(&id) {
+        Some(removed) => Some(&removed.node),
+        None => image.nodes.get(&id).filter(|_| change.response.is_ok()),
+    };
+    let is_needed = image.replicas_on(id) > 0 || image.unclean.running().any(|(_, it)| it == id);
+    if let Some(directory) = known.and_then(|it| Some(it.peering.as_ref()?.directory))
+        && image.format_version() >= FormatVersion::V14
+        && !is_needed
+        && !image.is_barred_directory(id, directory)
+    {
+        change.records.push(MetadataRecord::Unclean(UncleanRecord::Removed { directory }));
+    }
+    change
 }
 
 #[cfg(test)]
@@ -93,6 +119,24 @@ mod tests {
         }
         records.iter().for_each(|record| image.apply(record).unwrap());
         image
+    }
+
+    #[test]
+    fn only_a_stopped_node_without_replicas_is_barred_and_its_id_stays_usable() {
+        let mut image = image();
+        image.apply(&MetadataRecord::FinalizeFormat { version: FormatVersion::V14 }).unwrap();
+        image.apply(&MetadataRecord::Fence { node: NodeId(1) }).unwrap();
+        let mut remove = |node: i32| {
+            image.apply_all(&remove_for_good(&image, NodeId(node), false).records).unwrap();
+            image.check_directory(NodeId(node), TopicId([node as u8; 16])).is_err()
+        };
+        assert_eq!([1, 2, 3].map(&mut remove), [false, false, true]);
+        assert_eq!(image.check_directory(NodeId(3), TopicId([9; 16])), Ok(()));
+        assert!(!image.may_have_lost_topics());
+
+        image.apply(&MetadataRecord::DeleteTopic { topic: TOPIC }).unwrap();
+        image.apply_all(&remove_for_good(&image, NodeId(1), false).records).unwrap();
+        assert!(image.is_barred_directory(NodeId(1), TopicId([1; 16])));
     }
 
     #[test]

@@ -28,7 +28,7 @@ pub const VOTER_CHANGE_MAX: Duration = Duration::from_secs(60);
 /// other changes meanwhile.
 const UNKNOWN_NODE_WAIT_MAX: Duration = Duration::from_secs(2);
 /// More voters slow down every change and add no useful fault tolerance.
-pub(crate) const VOTERS_MAX: usize = 5;
+pub const VOTERS_MAX: usize = 5;
 
 /// A request to add or remove one voter.
 #[derive(Clone, Debug, Serialize, Deserialize)]

@@ -78,6 +78,10 @@ fn a_partition_without_its_followers_is_offline_although_the_image_has_its_leade
 fn without_a_majority_a_fenced_node_that_responds_is_not_given_up() {
     let mut image = cluster(&[&[1, 2, 4]]);
     fence(&mut image, &[4]);
+    let data_dir = Some("/mnt/my data".to_owned());
+    let found = problems(&image, Survey { has_majority: false, data_dir, ..survey(&[2, 3]) });
+    let command = "millrace cluster recover --lost-nodes 2,3 --data-dir '/mnt/my data'";
+    assert_eq!(found[0].command.as_deref(), Some(command));
     let found = problems(&image, Survey { has_majority: false, ..survey(&[2, 3]) });
     assert!(found[0].message.contains("cannot know"), "{found:?}");
     assert_eq!(found[0].command.as_deref(), Some("millrace cluster recover --lost-nodes 2,3"));

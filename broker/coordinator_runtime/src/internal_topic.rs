@@ -52,7 +52,7 @@ impl<S: Coordinator> CoordinatorRuntime<S> {
                     return Change { records: Vec::new(), response: None };
                 }
                 // A voter that has not registered yet may turn out to be a broker.
-                let expected = voters.iter().filter(|id| !image.nodes.contains_key(*id)).count();
+                let expected = voters.iter().filter(|id| !image.knows_node(**id)).count();
                 let nodes = image.brokers().count() + expected;
                 let replicas = replication_factor.clamp(1, nodes.max(1));
                 let placed = place_partitions(image, partitions, replicas);

@@ -23,6 +23,7 @@ mod ids;
 mod image;
 mod leader_preference;
 mod links;
+mod lost_offsets;
 mod nodes;
 mod offline_replicas;
 mod ownership;
@@ -63,6 +64,7 @@ pub use links::{
     AccessEntry, BatchSummary, Link, LinkRecord, LinkSettings, Links, Mirror, MirrorState,
     PartitionPoint, PromotionPoint, RecordChecksum,
 };
+pub use lost_offsets::LostOffsets;
 pub use nodes::{Peering, RegisteredNode, RemovedNode, expulsion_message};
 pub use offline_replicas::{OfflineReplicas, OfflineSet};
 pub use ownership::{Claim, Ownership, Standing};

@@ -44,12 +44,13 @@ pub struct RemovedNode {
     pub expelled: bool,
 }
 
-/// What the operator of an expelled node is to do.
+/// What the operator of a node whose data directory is barred is to do. The handshake between nodes
+/// has one rejection for both causes.
 pub fn expulsion_message(NodeId(node): NodeId) -> String {
     format!(
-        "node {node} was expelled when the cluster was recovered without it, and its data \
-         directory may contradict the cluster; move that directory aside, and start it with an \
-         empty directory"
+        "node {node} was removed from the cluster, or was expelled by a recovery, so its data \
+         directory cannot rejoin; its files are kept. To use this host again, move that directory \
+         aside, and start the node with an empty directory"
     )
 }
 
@@ -132,10 +133,15 @@ impl Image {
         self.unclean.has_expelled_any() || self.removed.values().any(|removed| removed.expelled)
     }
 
-    /// Whether a recovery has given up this data directory of a node for good.
-    pub fn is_expelled_directory(&self, id: NodeId, directory: TopicId) -> bool {
+    /// Whether a recovery or a removal has barred this data directory of a node for good.
+    pub fn is_barred_directory(&self, id: NodeId, directory: TopicId) -> bool {
         self.removed.get(&id).is_some_and(|removed| removed.expelled && removed.had(directory))
-            || self.unclean.has_expelled(directory)
+            || self.unclean.bars(directory)
+    }
+
+    /// Whether a node has ever registered.
+    pub fn knows_node(&self, id: NodeId) -> bool {
+        self.nodes.contains_key(&id) || self.removed.contains_key(&id)
     }
 
     /// Checks whether a data directory may be used with a node id.
@@ -144,15 +150,15 @@ impl Image {
     /// A message for the operator that explains why not.
     pub fn check_directory(&self, id: NodeId, directory: TopicId) -> Result<(), String> {
         let node = id.0;
+        if self.is_barred_directory(id, directory) {
+            return Err(expulsion_message(id));
+        }
         let known = self.nodes.get(&id).and_then(|node| node.peering.as_ref());
         if known.is_some_and(|known| known.directory != directory) {
             return Err(format!(
                 "node.id={node} is used by a node with another data directory; choose another id, \
                  or remove that node first"
             ));
-        }
-        if self.is_expelled_directory(id, directory) {
-            return Err(expulsion_message(id));
         }
         let replicas = self.replicas_on(id);
         if self.removed.get(&id).is_some_and(|removed| !removed.had(directory)) && replicas > 0 {

@@ -91,6 +91,12 @@ impl MetadataRecord {
                 | UncleanRecord::Ended { .. }
                 | UncleanRecord::Expelled { .. },
             ) => FormatVersion::V9,
+            Self::Unclean(
+                UncleanRecord::Removed { .. }
+                | UncleanRecord::OffsetsLost { .. }
+                | UncleanRecord::Recovered { .. }
+                | UncleanRecord::OffsetsRestored { .. },
+            ) => FormatVersion::V14,
             Self::Drive(DriveRecord::Failures { .. }) => FormatVersion::V5,
             Self::Remote(RemoteRecord::Directory(_)) => FormatVersion::V5,
             Self::Remote(RemoteRecord::Ownership(_)) => FormatVersion::V7,

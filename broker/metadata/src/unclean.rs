@@ -15,6 +15,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::ids::{NodeId, PartitionId, RaftGroupId, TopicId, group_id};
 use crate::image::Image;
+use crate::lost_offsets::LostOffsets;
 use crate::reassignment::ReassignmentState;
 use crate::record::MetadataRecord;
 
@@ -44,9 +45,34 @@ pub enum UncleanRecord {
         /// Its `directory.id`.
         directory: TopicId,
     },
+    /// Like `Expelled`, for a node that an operator has removed, which has lost no records.
+    Removed {
+        /// Its `directory.id`.
+        directory: TopicId,
+    },
+    /// No replica of a partition of `__consumer_offsets` has survived.
+    OffsetsLost {
+        /// The partition.
+        index: i32,
+        /// Restore points up to this time have its groups.
+        until_ms: i64,
+    },
+    /// A partition was recovered while group offsets were lost.
+    Recovered {
+        /// The partition.
+        partition: PartitionId,
+        /// The end of its surviving records that are known as committed.
+        end: i64,
+    },
+    /// The groups of a partition of `__consumer_offsets` are restored, or given up.
+    OffsetsRestored {
+        /// The partition.
+        index: i32,
+    },
 }
 
-/// The unclean elections in progress, the topics that have had one, and expelled directories.
+/// The unclean elections in progress, the topics that have had one, and the directories that
+/// must not rejoin.
 #[derive(Clone, Debug, Default)]
 pub struct UncleanElections {
     /// The old group and the elected node.
@@ -55,6 +81,9 @@ pub struct UncleanElections {
     frozen: OrdMap<(RaftGroupId, NodeId), usize>,
     topics: OrdSet<TopicId>,
     expelled_directories: OrdSet<TopicId>,
+    removed_directories: OrdSet<TopicId>,
+    /// The group offsets that wait for a restore.
+    pub lost_offsets: LostOffsets,
 }
 
 impl UncleanRecord {
@@ -83,6 +112,16 @@ impl UncleanRecord {
             UncleanRecord::Expelled { directory } => {
                 image.unclean.expelled_directories.insert(directory);
             }
+            UncleanRecord::Removed { directory } => {
+                image.unclean.removed_directories.insert(directory);
+            }
+            UncleanRecord::OffsetsLost { index, until_ms } => {
+                image.unclean.lost_offsets.add(index, until_ms);
+            }
+            UncleanRecord::Recovered { partition, end } => {
+                image.unclean.lost_offsets.limit(partition, end);
+            }
+            UncleanRecord::OffsetsRestored { index } => image.unclean.lost_offsets.remove(index),
         }
         Ok(())
     }
@@ -109,9 +148,11 @@ impl UncleanElections {
         self.topics.contains(&topic)
     }
 
-    /// Whether a node with this data directory was expelled, from format version 9 on.
-    pub(crate) fn has_expelled(&self, directory: TopicId) -> bool {
+    /// Whether a node with this data directory was expelled (from format version 9 on) or removed
+    /// for good (from 14 on).
+    pub(crate) fn bars(&self, directory: TopicId) -> bool {
         self.expelled_directories.contains(&directory)
+            || self.removed_directories.contains(&directory)
     }
 
     pub(crate) fn has_expelled_any(&self) -> bool {
@@ -132,12 +173,20 @@ impl UncleanElections {
             self.end(*id);
         }
         self.topics.remove(&topic);
+        self.lost_offsets.forget_topic(topic);
     }
 
     /// The records that follow those of the reassignments in a snapshot of `image`.
     pub(crate) fn to_records(&self, image: &Image) -> Vec<MetadataRecord> {
         // `frozen` is an index.
-        let UncleanElections { running, topics, expelled_directories, frozen: _ } = self;
+        let UncleanElections {
+            running,
+            topics,
+            expelled_directories,
+            removed_directories,
+            lost_offsets,
+            frozen: _,
+        } = self;
         let begin = |&partition: &PartitionId| {
             let ReassignmentState { to, id, sealed } = image.reassignments[&partition];
             UncleanRecord::Begin { partition, to, id, at: sealed.unwrap_or(id) }
@@ -145,8 +194,10 @@ impl UncleanElections {
         let ended = topics.iter().map(|&topic| UncleanRecord::Ended { topic });
         let expelled =
             expelled_directories.iter().map(|&directory| UncleanRecord::Expelled { directory });
-        let all = ended.chain(expelled).chain(running.keys().map(begin));
-        all.map(MetadataRecord::Unclean).collect()
+        let removed =
+            removed_directories.iter().map(|&directory| UncleanRecord::Removed { directory });
+        let all = ended.chain(expelled).chain(removed).chain(running.keys().map(begin));
+        all.chain(lost_offsets.to_records()).map(MetadataRecord::Unclean).collect()
     }
 }
 

@@ -115,7 +115,7 @@ fn partitions_continue_from_their_survivors_and_the_lost_voters_never_return() {
         "has_corruption": false,
     }]);
     assert_eq!(site.plan()["partitions"], expected);
-    let unconfirmed = site.recover("4,5", &[]);
+    let unconfirmed = site.recover("4,5", &["--yes"]);
     let shown = String::from_utf8_lossy(&unconfirmed.stdout).into_owned();
     assert!(shown.contains("any records from offset 10 on"), "{shown}");
     assert!(sentence(unconfirmed).contains("--allow-data-loss"));
@@ -143,7 +143,7 @@ fn a_lost_metadata_majority_is_rebuilt_only_through_a_data_directory_and_keeps_e
     let paused = Vec::from_iter(site.nodes.drain(1..3));
     paused.iter().for_each(Node::pause);
 
-    let request = Recovery { lost_nodes: vec![2, 3], executes: true, recreates_empty: false };
+    let request = Recovery { lost_nodes: vec![2, 3], executes: true, ..Recovery::default() };
     let (code, _) = site.client().recover(&request).expect("a response").expect("a report");
     assert_eq!(code, ErrorCode::NotController.code());
     let of_lost_node = site.all[1].home.join("data").display().to_string();
@@ -205,10 +205,10 @@ fn without_a_terminal_even_a_plan_that_loses_nothing_is_only_printed() {
     site.kill_4_and_5();
     let unconfirmed = site.recover("4,5", &[]);
     assert!(String::from_utf8_lossy(&unconfirmed.stdout).contains("this plan loses no records"));
-    assert!(sentence(unconfirmed).contains("nothing was changed"));
+    assert!(sentence(unconfirmed).ends_with("to accept this plan, repeat with --yes"));
     assert_eq!(site.recover("4,5", &["-o", "json"]).status.code(), Some(1));
     assert_eq!(brokers(&site.all[0]).len(), 5);
-    succeeds(&site.recover("4,5", &["--allow-data-loss"]));
+    succeeds(&site.recover("4,5", &["--yes"]));
     assert_eq!(BTreeSet::from_iter(site.replicas("degraded")), BTreeSet::from([1, 2, 3]));
 }
 

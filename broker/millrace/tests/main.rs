@@ -71,6 +71,7 @@ mod quorum;
 mod redundancy;
 mod reference;
 mod registry;
+mod reinstall;
 mod released_data;
 mod removal;
 mod replication;

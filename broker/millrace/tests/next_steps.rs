@@ -33,8 +33,9 @@ fn follow_steps(asked: &Place) {
         if !command.starts_with("millrace cluster health") {
             let (mut succeeded, mut output) = run(asked, command);
             if command.starts_with("millrace cluster recover") {
-                assert!(!succeeded && output.contains("repeat with --allow-data-loss"), "{output}");
-                (succeeded, output) = run(asked, &format!("{command} --allow-data-loss"));
+                assert!(!succeeded, "{output}");
+                let (_, flags) = output.rsplit_once("this plan, repeat with ").expect(&output);
+                (succeeded, output) = run(asked, &format!("{command} {}", flags.trim()));
             }
             assert!(succeeded, "{command}: {output}");
         }

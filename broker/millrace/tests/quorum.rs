@@ -293,13 +293,11 @@ fn a_dead_node_can_be_unregistered_and_its_id_is_free_once_no_partition_uses_it(
     eventually("node 3 is no longer an observer", || (members(&all[0]) == left).then_some(()));
     // A new directory must not take over an id whose replicas it does not have.
     let again = places(dir.path(), &[3]);
-    let sentence = again[0].rejected(&quorum);
-    assert!(sentence.contains("node.id=3") && sentence.contains("1 partitions"), "{sentence}");
+    let three = again[0].waiting(&servers(&[&all[0], &all[1]]), "replicas of 1 partitions");
     let mut client = Client::connect(&all[0].address()).expect("the node accepts");
     client.delete_topic("spread").expect("the topic is deleted");
-    let three = again[0].start(&servers(&[&all[0], &all[1]]));
-    assert_eq!(members(&all[0]), (BTreeSet::from([1, 2]), BTreeSet::from([3])));
-    assert_eq!(add_voter(&all[0], &again[0]), NONE);
+    let three = three.ready();
+    eventually("it takes the vacant vote", || (members(&all[0]).0.len() == 3).then_some(()));
     create(&all[1], "again", 2, 3);
     write(&all[1], "again", 0..10);
     // The id now belongs to the new directory, so the old one is rejected.

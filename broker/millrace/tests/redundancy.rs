@@ -58,9 +58,8 @@ fn a_dynamic_quorum_that_lost_a_voter_is_unhealthy_until_another_takes_its_place
     remove(&all[0], "3");
     wait_for_problems(&all[0], &["too-few-voters"]);
     nodes.push(all[3].start(&join));
-    remove(&all[0], "3");
-    assert_eq!(members(&all[0]).0, BTreeSet::from([1, 2, 4]));
     wait_for_problems(&all[0], &[]);
+    assert_eq!(members(&all[0]).0, BTreeSet::from([1, 2, 4]));
 }
 
 #[test]

@@ -87,6 +87,18 @@ fn a_live_node_is_drained_removed_as_voter_and_unregistered_when_it_stops() {
     assert!(again.status.success());
     let message = String::from_utf8(again.stdout).expect("text");
     assert!(message.contains("not part of the cluster") && message.contains("1,2,4"), "{message}");
+
+    // Its host reboots.
+    let message = all[2].rejected(&quorum);
+    assert!(message.contains("was removed"), "{message}");
+    let mut under_systemd = all[2].command(&quorum, &[]);
+    under_systemd.env("NOTIFY_SOCKET", dir.path().join("notify"));
+    assert_eq!(crate::node::process::rejected(under_systemd).status.code(), Some(78));
+    let unit = include_str!("../../../deploy/millrace.service");
+    assert!(unit.contains("\nRestartPreventExitStatus=78\n"));
+    std::fs::remove_dir_all(all[2].home.join("data")).expect("it is kept");
+    nodes.push(all[2].start(&quorum));
+    assert_eq!(ids(&all[0]), [1, 2, 3, 4]);
     drop(nodes);
 }
 
@@ -105,11 +117,7 @@ fn a_dead_node_is_replaced_by_one_with_another_id_and_then_by_one_with_its_own()
     let message = sentence(remove(&all[0], 3, &[]));
     assert!(message.contains("3 replicas") && message.contains("add a node"), "{message}");
     let empty = places(dir.path(), &[3]);
-    let message = empty[0].rejected(&quorum);
-    assert!(
-        message.contains("node.id=3") && message.contains("another data directory"),
-        "{message}"
-    );
+    drop(empty[0].waiting(&quorum, "another data directory"));
     assert_eq!(members(&all[0]).0, BTreeSet::from([1, 2, 3]));
     let new = places(dir.path(), &[4]);
     let join = servers(&[&all[0], &all[1]]);
@@ -179,11 +187,7 @@ fn a_voter_that_lost_its_directory_does_not_make_a_majority_with_one_that_did_no
     std::fs::remove_dir_all(all[2].home.join("data")).expect("it was there");
     // Both start at the same time, while the third node is offline.
     let two = all[1].spawn(&quorum);
-    let message = all[2].rejected(&quorum);
-    assert!(
-        message.contains("node.id=3") && message.contains("another data directory"),
-        "{message}"
-    );
+    let _empty = all[2].waiting(&quorum, "another data directory");
     let one = all[0].start(&quorum);
     let two = two.ready();
     assert_eq!(read(&all[0], "t"), (0..20).collect());

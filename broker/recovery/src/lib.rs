@@ -14,6 +14,7 @@
 //! | `drives` | failed drives, refills, and relocations between drives |
 //! | `lost_runs` | finds or gives up the runs that keep a Raft group from electing a leader |
 //! | `peer_reads` | serves consumers from another replica meanwhile |
+//! | `lost_nodes` | expels lost nodes, and continues their partitions from what survives |
 //! | `quorum` | rebuilds a metadata quorum that has lost its majority |
 #![forbid(unsafe_code)]
 
@@ -21,6 +22,7 @@ mod catch_up;
 mod copy;
 mod drives;
 mod job;
+mod lost_nodes;
 mod lost_ranges;
 mod lost_runs;
 mod offline;
@@ -32,6 +34,7 @@ mod repair;
 
 pub use copy::{CopyError, RemoteLogSource, RemoteMark};
 pub use drives::{DriveContents, Leftovers, Need};
+pub use lost_nodes::{LostNodes, PreparedRecovery, RecoveryOptions};
 pub use parts::Recovery;
 pub use quorum::QuorumSurveyor;
 pub use reassignment::ElectedReplica;

@@ -12,6 +12,7 @@ use crate::catch_up::{CatchUp, PagedCalls, SnapshotOffers, StateSource};
 use crate::copy::{Copier, CopySource, CopyThrottle, PartitionCopier, RemoteLogSource};
 use crate::drives::{DriveContents, DriveFailures, Leftovers, Refill, Relocator};
 use crate::job::spawn_recovery;
+use crate::lost_nodes::LostNodes;
 use crate::lost_ranges::LostRangeMonitor;
 use crate::lost_runs::RunSurveyor;
 use crate::offline::{OfflineAnnouncer, OfflineMonitor, OfflineReplicas, Rebuilder, UnusedSpills};
@@ -28,8 +29,8 @@ pub struct Recovery {
     pub drive_contents: Rc<DriveContents>,
     /// For tiered storage to fill.
     pub remote_logs: Hook<dyn RemoteLogSource>,
-    /// Plans the rebuild of the metadata quorum.
-    pub quorum: Rc<QuorumSurveyor>,
+    /// Gives up lost nodes.
+    pub lost_nodes: Rc<LostNodes>,
     /// Only on the metadata shard.
     requests: Option<Rc<RequestFiles>>,
     offers: Rc<SnapshotOffers>,
@@ -59,6 +60,7 @@ impl Recovery {
         let unused_spills = UnusedSpills::new(replicas);
         let leftovers = Leftovers::new(replicas, &unused_spills);
         let quorum = QuorumSurveyor::new(cluster, &paged);
+        let lost_nodes = LostNodes::new(cluster, &quorum);
         let drive_failures;
         Recovery {
             driven: vec![
@@ -90,8 +92,8 @@ impl Recovery {
             drive_contents: DriveContents::new(replicas),
             remote_logs: partition_copier.remote_logs.clone(),
             requests: (replicas.shard.id == METADATA_SHARD)
-                .then(|| RequestFiles::new(cluster, &quorum)),
-            quorum,
+                .then(|| RequestFiles::new(cluster, &lost_nodes)),
+            lost_nodes,
             leftovers,
             offers,
             adding,

@@ -150,7 +150,7 @@ impl SchemasTopic {
         let image = self.broker.image().ok_or(NOT_READY)?;
         // A voter that has not registered yet may turn out to be a broker.
         let voters = config.quorum.voters.iter();
-        let expected = voters.filter(|it| !image.nodes.contains_key(&NodeId(it.node_id))).count();
+        let expected = voters.filter(|it| !image.knows_node(NodeId(it.node_id))).count();
         let nodes = i16::try_from(image.brokers().count() + expected).unwrap_or(i16::MAX);
         let topic = NewTopic {
             name: TOPIC.to_owned(),

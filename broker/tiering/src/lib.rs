@@ -76,6 +76,7 @@ pub use catalog::{
     purge_deleted_topic, remove_unknown_objects, restore_points, secrets_key, stored_secrets,
     unknown_objects, write_catalogs,
 };
+pub use catalog::{StoredGroups, stored_groups};
 pub use shard::TieringShard;
 pub use state::decode_remote_log;
 pub use store::StoreClient;

@@ -138,8 +138,21 @@ impl Client {
 
     /// Unregisters a node that is not alive. Succeeds if the node is not registered.
     pub fn unregister(&mut self, node: i32) -> Result<(), ClientError> {
+        self.send_unregistration(&UnregisterBrokerRequest::default().with_broker_id(BrokerId(node)))
+    }
+
+    /// Like [`Client::unregister`]. Millrace also bars the node's data directory, unless it has a
+    /// replica.
+    pub fn remove_for_good(&mut self, node: i32) -> Result<(), ClientError> {
         let request = UnregisterBrokerRequest::default().with_broker_id(BrokerId(node));
-        let response = self.ask(&request)?;
+        self.send_unregistration(&protocol::recovery::for_good(request))
+    }
+
+    fn send_unregistration(
+        &mut self,
+        request: &UnregisterBrokerRequest,
+    ) -> Result<(), ClientError> {
+        let (node, response) = (request.broker_id.0, self.ask(request)?);
         let what = || format!("unregister node {node}");
         let done = ClientError::check(what, response.error_code, response.error_message.as_deref());
         unless(done, ErrorCode::BrokerIdNotRegistered)

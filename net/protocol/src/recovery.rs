@@ -1,23 +1,30 @@
-//! Millrace's tagged fields in ElectLeaders, for the recovery from lost nodes.
+//! Millrace's tagged fields for nodes that leave the cluster for good.
 //!
-//! | message | content of the field |
-//! |---|---|
-//! | request | flags (int8), and the lost nodes as a compact array of int32 |
-//! | response | the plan and the progress, or the reason of an error, as JSON |
+//! | message | tag | content of the field |
+//! |---|---|---|
+//! | ElectLeaders request | 10000 | a [`Recovery`]: flags (int8), and the lost nodes as a compact array of int32 |
+//! | ElectLeaders request | 10001 | [`RestoredOffsets`]: a compact array of int32 |
+//! | ElectLeaders response | 10000 | the report, or the reason of an error, as JSON |
+//! | UnregisterBroker request | 10000 | 1 (int8): the node's data directory must not register again |
 //!
-//! The request lists no partitions, so Kafka and earlier releases, which ignore the field, elect
+//! ElectLeaders lists no partitions, so Kafka and earlier releases, which ignore the fields, elect
 //! nothing. Their response has no field.
 
 use bytes::{BufMut, Bytes, BytesMut};
-use kafka_protocol::messages::{ElectLeadersRequest, ElectLeadersResponse};
+use kafka_protocol::messages::{
+    ElectLeadersRequest, ElectLeadersResponse, UnregisterBrokerRequest,
+};
 
 use crate::wire::{Reader, WireError, WriteWire};
 
 /// Far above the tags that Kafka assigns, which count from 0.
 const TAG: i32 = 10_000;
+const OFFSETS_TAG: i32 = 10_001;
 const UNCLEAN: i8 = 1;
 const EXECUTE: i8 = 1;
 const RECREATE_EMPTY: i8 = 2;
+const WITHOUT_STORE: i8 = 4;
+const PROGRESS: i8 = 8;
 
 /// A request to give nodes up.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -28,21 +35,24 @@ pub struct Recovery {
     pub executes: bool,
     /// Partitions without any surviving replica begin again, empty.
     pub recreates_empty: bool,
+    /// Partitions continue from their replicas even if the object store cannot be read.
+    pub is_without_store: bool,
+    /// The response has only the progress. It needs no plan, so the ids may be in use again.
+    pub is_progress: bool,
 }
 
 impl Recovery {
     /// The request for this recovery.
     pub fn request(&self) -> ElectLeadersRequest {
         let mut field = BytesMut::new();
-        let flags = [(self.executes, EXECUTE), (self.recreates_empty, RECREATE_EMPTY)];
+        let flags = [
+            (self.executes, EXECUTE),
+            (self.recreates_empty, RECREATE_EMPTY),
+            (self.is_without_store, WITHOUT_STORE),
+            (self.is_progress, PROGRESS),
+        ];
         field.put_i8(flags.iter().filter(|(is_set, _)| *is_set).map(|(_, flag)| flag).sum());
-        field.put_array_len(true, Some(self.lost_nodes.len()));
-        self.lost_nodes.iter().for_each(|node| field.put_i32(*node));
-        let mut request = ElectLeadersRequest::default()
-            .with_election_type(UNCLEAN)
-            .with_topic_partitions(Some(Vec::new()));
-        request.unknown_tagged_fields.insert(TAG, field.freeze());
-        request
+        request_with(TAG, field, &self.lost_nodes)
     }
 
     /// The recovery that a request asks for, if any.
@@ -53,13 +63,60 @@ impl Recovery {
         let Some(field) = request.unknown_tagged_fields.get(&TAG) else { return Ok(None) };
         let mut reader = Reader::new(field);
         let flags = reader.i8()?;
-        let lost_nodes = (0..reader.array_len(true)?).map(|_| reader.i32());
         Ok(Some(Recovery {
-            lost_nodes: lost_nodes.collect::<Result<_, _>>()?,
+            lost_nodes: read_numbers(&mut reader)?,
             executes: flags & EXECUTE != 0,
             recreates_empty: flags & RECREATE_EMPTY != 0,
+            is_without_store: flags & WITHOUT_STORE != 0,
+            is_progress: flags & PROGRESS != 0,
         }))
     }
+}
+
+/// Ends the pending restore of these partitions of `__consumer_offsets`. Without any, it asks for
+/// the offsets that are to be restored.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct RestoredOffsets(pub Vec<i32>);
+
+impl RestoredOffsets {
+    /// The request for these partitions.
+    pub fn request(&self) -> ElectLeadersRequest {
+        request_with(OFFSETS_TAG, BytesMut::new(), &self.0)
+    }
+
+    /// The partitions that a request names, if it has the field.
+    ///
+    /// # Errors
+    /// The field is malformed.
+    pub fn of(request: &ElectLeadersRequest) -> Result<Option<RestoredOffsets>, WireError> {
+        let field = request.unknown_tagged_fields.get(&OFFSETS_TAG);
+        field.map(|field| read_numbers(&mut Reader::new(field)).map(RestoredOffsets)).transpose()
+    }
+}
+
+fn request_with(tag: i32, mut field: BytesMut, numbers: &[i32]) -> ElectLeadersRequest {
+    field.put_array_len(true, Some(numbers.len()));
+    numbers.iter().for_each(|number| field.put_i32(*number));
+    let mut request = ElectLeadersRequest::default()
+        .with_election_type(UNCLEAN)
+        .with_topic_partitions(Some(Vec::new()));
+    request.unknown_tagged_fields.insert(tag, field.freeze());
+    request
+}
+
+fn read_numbers(reader: &mut Reader<'_>) -> Result<Vec<i32>, WireError> {
+    (0..reader.array_len(true)?).map(|_| reader.i32()).collect()
+}
+
+/// Makes the request bar the node's data directory too.
+pub fn for_good(mut request: UnregisterBrokerRequest) -> UnregisterBrokerRequest {
+    request.unknown_tagged_fields.insert(TAG, Bytes::from_static(&[1]));
+    request
+}
+
+/// Whether the request bars the node's data directory.
+pub fn is_for_good(request: &UnregisterBrokerRequest) -> bool {
+    request.unknown_tagged_fields.get(&TAG).is_some_and(|field| field[..] == [1])
 }
 
 /// Adds the report to a response.
@@ -78,10 +135,18 @@ mod tests {
 
     #[test]
     fn the_field_keeps_its_bytes() {
-        let recovery = Recovery { lost_nodes: vec![4, 5], executes: false, recreates_empty: true };
+        let recovery =
+            Recovery { lost_nodes: vec![4, 5], recreates_empty: true, ..Recovery::default() };
         let request = recovery.request();
         assert_eq!(request.unknown_tagged_fields[&TAG][..], [2, 3, 0, 0, 0, 4, 0, 0, 0, 5]);
         assert_eq!(Recovery::of(&request).unwrap(), Some(recovery));
         assert_eq!(Recovery::of(&ElectLeadersRequest::default()).unwrap(), None);
+        let later = Recovery { is_without_store: true, is_progress: true, ..Recovery::default() };
+        assert_eq!(later.request().unknown_tagged_fields[&TAG][..], [12, 1]);
+        let request = RestoredOffsets(vec![7]).request();
+        assert_eq!(request.unknown_tagged_fields[&OFFSETS_TAG][..], [2, 0, 0, 0, 7]);
+        assert_eq!(RestoredOffsets::of(&request).unwrap(), Some(RestoredOffsets(vec![7])));
+        let plain = UnregisterBrokerRequest::default();
+        assert!(!is_for_good(&plain) && is_for_good(&for_good(plain)));
     }
 }

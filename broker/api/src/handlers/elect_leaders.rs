@@ -20,7 +20,7 @@ use metadata::{FormatVersion, Image, NodeId, PartitionId, RaftGroupId, RaftGroup
 use protocol::messages::elect_leaders_request::TopicPartitions;
 use protocol::messages::elect_leaders_response::{PartitionResult, ReplicaElectionResult};
 use protocol::messages::{ElectLeadersRequest, ElectLeadersResponse, TopicName};
-use protocol::recovery::Recovery;
+use protocol::recovery::{Recovery, RestoredOffsets};
 use protocol::{ErrorCode, StrBytes};
 use runtime::task::compute;
 use runtime::time::{Instant, sleep};
@@ -76,10 +76,13 @@ pub async fn handle(ctx: RequestContext, request: ElectLeadersRequest) -> ElectL
         Ok(cluster) => cluster,
         Err(denied) => return reject(&request, ctx.version(), denied.code(), denied.message()),
     };
-    match Recovery::of(&request) {
-        Ok(None) => {}
-        Ok(Some(recovery)) => return super::lost_nodes::handle(&cluster, recovery).await,
-        Err(error) => {
+    match (Recovery::of(&request), RestoredOffsets::of(&request)) {
+        (Ok(None), Ok(None)) => {}
+        (Ok(Some(recovery)), _) => return super::lost_nodes::handle(&cluster, recovery).await,
+        (_, Ok(Some(offsets))) => {
+            return super::lost_nodes::handle_offsets(&cluster, offsets).await;
+        }
+        (Err(error), _) | (_, Err(error)) => {
             return reject(&request, ctx.version(), ErrorCode::InvalidRequest, &error.to_string());
         }
     }

@@ -3,7 +3,8 @@
 //!
 //! The node's id can then be reused with a new data directory. Unlike Kafka, Millrace rejects two
 //! cases: a live node, which would keep serving its data, and a metadata voter, whose vote a new
-//! directory with the same id must not inherit (RemoveRaftVoter must come first).
+//! directory with the same id must not inherit (RemoveRaftVoter must come first). With the tagged
+//! field of `protocol::recovery`, the old directory cannot register again.
 
 use context::Sharded;
 use metadata::{Image, METADATA_SHARD, NodeId, shard_with_id};
@@ -28,7 +29,8 @@ pub async fn handle(
             format!("Broker {id} is shard {shard} of node {of}; unregister {of} instead.");
         Err((ErrorCode::InvalidRequest.code(), message))
     };
-    let (code, message) = unregister(&ctx, NodeId(id), check).await;
+    let is_for_good = protocol::recovery::is_for_good(&request);
+    let (code, message) = unregister(&ctx, NodeId(id), is_for_good, check).await;
     UnregisterBrokerResponse::default().with_error_code(code).with_error_message(message)
 }
 
@@ -53,13 +55,14 @@ pub async fn controller(
         }
         Some(_) => Ok(()),
     };
-    let (code, message) = unregister(&ctx, NodeId(id), check).await;
+    let (code, message) = unregister(&ctx, NodeId(id), false, check).await;
     UnregisterControllerResponse::default().with_error_code(code).with_error_message(message)
 }
 
 async fn unregister(
     ctx: &RequestContext,
     node: NodeId,
+    is_for_good: bool,
     check: impl FnOnce(&Image) -> Result<(), (i16, String)>,
 ) -> (i16, Option<StrBytes>) {
     let cluster = match ctx.cluster(Operation::Alter) {
@@ -71,7 +74,9 @@ async fn unregister(
     }
     let outcome = cluster
         .shard()
-        .on(METADATA_SHARD, move |there| async move { there.cluster.voters.unregister(node).await })
+        .on(METADATA_SHARD, move |there| async move {
+            there.cluster.voters.unregister(node, is_for_good).await
+        })
         .await;
     match outcome {
         Ok(Ok(())) => (ErrorCode::None.code(), None),

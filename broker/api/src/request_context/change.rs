@@ -198,6 +198,9 @@ fn describe(image: &Image, record: &MetadataRecord) -> Option<String> {
             format!("started an unclean election for partition {topic}-{index}")
         }
         MetadataRecord::ExpelNode { node } => format!("expelled node {}", node.0),
+        MetadataRecord::Unclean(metadata::UncleanRecord::OffsetsRestored { index }) => {
+            format!("ended the restore of the lost group offsets of partition {index}")
+        }
         MetadataRecord::CancelReassignment { topic, index } => {
             format!("cancelled the reassignment of partition {}-{index}", name(topic))
         }
@@ -232,6 +235,9 @@ fn describe(image: &Image, record: &MetadataRecord) -> Option<String> {
         | MetadataRecord::FinishReassignment { .. }
         | MetadataRecord::Unclean(metadata::UncleanRecord::Ended { .. })
         | MetadataRecord::Unclean(metadata::UncleanRecord::Expelled { .. })
+        | MetadataRecord::Unclean(metadata::UncleanRecord::Removed { .. })
+        | MetadataRecord::Unclean(metadata::UncleanRecord::OffsetsLost { .. })
+        | MetadataRecord::Unclean(metadata::UncleanRecord::Recovered { .. })
         | MetadataRecord::ChangeRaftGroup { .. }
         | MetadataRecord::FinalizeFormat { .. }
         | MetadataRecord::RegisterController(_)

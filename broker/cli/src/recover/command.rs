@@ -1,29 +1,28 @@
 //! The steps of the command.
 //!
-//! It shows the plan, and has the metadata quorum rebuilt or the lost voters removed from it. The
-//! cluster then expels the nodes and does the rest by itself. Each step does only what remains, so
-//! the command can be interrupted and repeated.
+//! It shows the plan, and has a node execute it: as a client, or through the node's data directory,
+//! which needs no login. The cluster does the rest by itself, and the command only watches. It can be
+//! interrupted and repeated.
 
 use std::io::{IsTerminal, stdin};
 use std::path::PathBuf;
-use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail, ensure};
-use client::{Client, ClientError, ErrorCode, Health, Recovery};
+use client::{Client, Health, Recovery};
 use serde_json::Value;
 
-use super::plan::{cell, choices, count, restore_advice, show, summarize};
+use super::older_node;
+use super::plan::{cell, choices, count, is_lossless, restore_advice, show, summarize};
 use super::survivor::{Survivor, identity};
-use super::without_store::{elect_survivors, plan_survivors};
 use crate::cluster::Polls;
 use crate::command::{Connect, Output};
 use crate::output::{json, list, note};
 use crate::progress;
 use crate::question::is_accepted;
-use crate::remove::replace_voters;
 
-/// How long the survivors may take to serve clients once the quorum is rebuilt.
-const REJOIN_TIMEOUT: Duration = Duration::from_secs(120);
+/// The fields of a report that change while the cluster recovers.
+const PROGRESS: [&str; 5] =
+    ["electing", "regaining_replicas", "lacking_replicas", "voters", "voters_intended"];
 const CHANGED: &str =
     "the cluster has changed since that plan, so nothing was changed; repeat the command";
 
@@ -35,7 +34,7 @@ pub struct Args {
     /// Show the plan, and change nothing
     #[arg(long)]
     dry_run: bool,
-    /// Accept the plan without a question
+    /// Accept the plan without a question; --yes accepts only a plan that loses no records
     #[arg(long)]
     allow_data_loss: bool,
     /// Restart a partition empty, at offset 0, if it has no surviving replica or upload
@@ -47,56 +46,109 @@ pub struct Args {
     /// Return once the partitions serve, without waiting for their new replicas
     #[arg(long)]
     no_wait: bool,
-    /// The data directory of a surviving node on this host, for rebuilding the metadata quorum
-    /// (default: one that the nodes report)
+    /// The data directory of a surviving node on this host. The command then needs no login, and
+    /// can rebuild the metadata quorum
     #[arg(long, value_name = "DIR")]
     data_dir: Option<PathBuf>,
     #[command(flatten)]
     connect: Connect,
 }
 
+impl Args {
+    fn recovery(&self) -> Recovery {
+        Recovery {
+            lost_nodes: self.lost_nodes.clone(),
+            recreates_empty: self.recreate_empty,
+            is_without_store: self.without_store,
+            ..Recovery::default()
+        }
+    }
+}
+
+/// How the command reaches the cluster.
+enum Channel {
+    Client(Box<Client>),
+    DataDir(Survivor),
+}
+
 pub fn run(args: &Args) -> Result<()> {
-    let (client, plan) = first_plan(args)?;
-    if args.connect.output != Output::Json {
-        show(&plan, &list(&args.lost_nodes))?;
-    } else if args.dry_run || !args.allow_data_loss {
+    let (output, nodes) = (args.connect.output, list(&args.lost_nodes));
+    let (mut channel, plan) = first_plan(args)?;
+    let has_flag = args.allow_data_loss || args.connect.has_yes() && is_lossless(&plan);
+    if output != Output::Json {
+        show(&plan, &nodes)?;
+    } else if args.dry_run || !has_flag {
         json(&plan)?;
+    }
+    let quorum = plan.get("quorum");
+    if let (Channel::Client(_), Some(quorum)) = (&channel, quorum) {
+        let survivor = Survivor::find(quorum, args.data_dir.as_deref())?;
+        survivor.plan(&args.recovery())?.context(CHANGED)?;
+        channel = Channel::DataDir(survivor);
     }
     if args.dry_run {
         return Ok(());
     }
-    let Some(mut client) = client.filter(|_| plan["quorum"].is_null()) else {
-        return rebuild_quorum(args, &plan);
-    };
-    confirm(args)?;
-    // A node may have returned while the question was open, and must then keep its vote.
-    if !args.allow_data_loss {
-        ensure!(choices(&ask(&mut client, args, false)?) == choices(&plan), CHANGED);
+    confirm(args, &channel, &plan, has_flag)?;
+    let mut report = execute(args, &mut channel, &plan)?;
+    if let Some(quorum) = quorum {
+        note(&format!("the metadata quorum is rebuilt on node {}", quorum["voter"]));
     }
-    execute(args, client, &plan)
+    if output != Output::Json && choices(&report) != choices(&plan) {
+        note(match quorum {
+            Some(_) => "the partitions continue as follows:",
+            None => "the cluster has changed since that plan; this one was executed:",
+        });
+        show(&report, &nodes)?;
+    }
+    restore_advice(&report).inspect(|advice| note(advice));
+    let last = wait(args, &mut channel)?;
+    for key in PROGRESS.into_iter().filter(|key| !last[*key].is_null()) {
+        report[key] = last[key].clone();
+    }
+    if let Some(quorum) = quorum {
+        report["quorum"] = quorum.clone();
+    }
+    match output {
+        Output::Json => json(&report)?,
+        Output::Table => summarize(&report, &nodes),
+    }
+    match count(&report, "lost") + count(&report, "offline") {
+        0 => Ok(()),
+        left => bail!("{left} partition(s) stay offline; the plan says why"),
+    }
 }
 
-/// Nodes that have restarted without a quorum serve no client, so the plan may come from a file.
-fn first_plan(args: &Args) -> Result<(Option<Client>, Value)> {
-    if let Some(dir) = args.data_dir.clone()
-        && let Some((plan, _)) = (Survivor { dir, lost_nodes: &args.lost_nodes }).plan()?
-    {
-        return Ok((None, plan));
+fn first_plan(args: &Args) -> Result<(Channel, Value)> {
+    if let Some(dir) = args.data_dir.clone() {
+        let survivor = Survivor { dir };
+        if let Some((plan, _)) = survivor.plan(&args.recovery())? {
+            // A connection is not needed, but one that reaches another cluster reveals a mistake.
+            if let Some(id) = args.connect.client().ok().and_then(|mut it| it.cluster_id().ok()) {
+                check_cluster(id, identity(&survivor.dir, "cluster.id"))?;
+            }
+            return Ok((Channel::DataDir(survivor), plan));
+        }
     }
-    let mut client = args.connect.client().inspect_err(|_| {
-        note("if the surviving nodes wait for a majority, name a running one with --data-dir");
+    let mut client = args.connect.client().inspect_err(|_| match &args.data_dir {
+        None => note("if most metadata voters are lost, run this on a survivor's host with --data-dir"),
+        Some(dir) => note(&format!(
+            "the node of {} did not take the request: it is not running, is busy with a recovery, or \
+             has not found any node to be down yet",
+            dir.display()
+        )),
     })?;
     if let Some(dir) = &args.data_dir {
         check_cluster(client.cluster_id()?, identity(dir, "cluster.id"))?;
     }
     // No warning of staleness is due: without a leader, the plan comes from all survivors.
     Health::of(&mut client).use_current_node()?;
-    let mut plan = request(&mut client, args, false)?;
+    let mut plan = request(&mut client, &args.recovery())?;
     if let Some(fields) = plan.as_object_mut().filter(|it| it.contains_key("quorum")) {
         // It is for clients that cannot rebuild a quorum.
         fields.remove("error");
     }
-    Ok((Some(client), accepted(plan)?))
+    Ok((Channel::Client(Box::new(client)), accepted(plan)?))
 }
 
 /// The same node ids mean other nodes in another cluster.
@@ -108,118 +160,66 @@ fn check_cluster(connected: Option<String>, of_data_dir: Option<String>) -> Resu
     Ok(())
 }
 
-fn confirm(args: &Args) -> Result<()> {
+fn confirm(args: &Args, channel: &Channel, plan: &Value, has_flag: bool) -> Result<()> {
     let connect = &args.connect;
-    if args.allow_data_loss {
-        return connect.confirm(&format!("give up node(s) {}", list(&args.lost_nodes)));
+    let place = match channel {
+        Channel::Client(_) => connect.cluster()?,
+        Channel::DataDir(survivor) => format!("the cluster of {}", survivor.dir.display()),
+    };
+    if has_flag {
+        return connect.confirm_at(&format!("give up node(s) {}", list(&args.lost_nodes)), &place);
     }
     if connect.output != Output::Json
         && stdin().is_terminal()
-        && is_accepted(&format!("type yes to accept this plan for {}:", connect.cluster()?))?
+        && is_accepted(&format!("type yes to accept this plan for {place}:"))?
     {
         return Ok(());
     }
-    bail!("nothing was changed; to accept this plan, repeat with --allow-data-loss")
+    let flags = match (is_lossless(plan), connect.asks()?) {
+        (true, _) => "--yes",
+        (false, false) => "--allow-data-loss",
+        (false, true) => "--allow-data-loss --yes",
+    };
+    bail!("nothing was changed; to accept this plan, repeat with {flags}")
 }
 
-/// Rebuilds the quorum, and continues with the plan that the cluster can make then.
-fn rebuild_quorum(args: &Args, shown: &Value) -> Result<()> {
-    let quorum = &shown["quorum"];
-    let survivor = Survivor::find(quorum, args.data_dir.as_deref(), &args.lost_nodes)?;
-    // Survivors that have restarted serve no client yet; `rejoin` checks then.
-    if let Some(connected) = args.connect.client().ok().and_then(|mut it| it.cluster_id().ok()) {
-        check_cluster(connected, Some(cell(&quorum["cluster_id"])))?;
-    }
-    confirm(args)?;
-    let (plan, token) = survivor.plan()?.context(CHANGED)?;
-    ensure!(choices(&plan) == choices(shown), CHANGED);
-    survivor.ask(&token)?.context(CHANGED)?;
-    note(&format!("the metadata quorum is rebuilt on node {}", plan["quorum"]["voter"]));
-    let (client, mut next) = rejoin(args, &cell(&quorum["cluster_id"])).context(
-        "the quorum is rebuilt, but the partitions are not recovered; repeat the command",
-    )?;
-    if args.connect.output != Output::Json {
-        show(&next, &list(&args.lost_nodes))?;
-    }
-    next["quorum"] = plan["quorum"].clone();
-    execute(args, client, &next)
-}
-
-/// Waits until the survivors have the new metadata, and have opened their partitions.
-fn rejoin(args: &Args, cluster_id: &str) -> Result<(Client, Value)> {
-    let (began, mut polls) = (Instant::now(), Polls::default());
-    let _spinner = progress::spinner("waiting for the surviving nodes");
-    loop {
-        let planned = match args.connect.client() {
-            Ok(mut client) => {
-                if let Ok(connected) = client.cluster_id() {
-                    check_cluster(connected, Some(cluster_id.to_owned()))?;
-                }
-                ask(&mut client, args, false).map(|plan| (client, plan))
-            }
-            Err(error) => Err(error),
-        };
-        let code = planned.as_ref().err().and_then(|it| it.downcast_ref::<ClientError>()?.code());
-        let is_denied = code == Some(ErrorCode::ClusterAuthorizationFailed);
-        if planned.is_ok() || is_denied || began.elapsed() >= REJOIN_TIMEOUT {
-            return planned;
+/// Returns the plan that was executed. A node may have returned while the question was open, so only
+/// `--allow-data-loss` accepts another plan than the one that was `shown`.
+fn execute(args: &Args, channel: &mut Channel, shown: &Value) -> Result<Value> {
+    let recovery = args.recovery();
+    match channel {
+        Channel::DataDir(survivor) => {
+            let (plan, token) = survivor.plan(&recovery)?.context(CHANGED)?;
+            let is_same = choices(&plan) == choices(shown) && plan["quorum"] == shown["quorum"];
+            ensure!(is_same, CHANGED);
+            let _spinner = progress::spinner("recovering");
+            survivor.ask(&recovery, &token)?.context(CHANGED)
         }
-        polls.pause();
+        Channel::Client(client) => {
+            if !args.allow_data_loss {
+                ensure!(
+                    choices(&accepted(request(client, &recovery)?)?) == choices(shown),
+                    CHANGED
+                );
+            }
+            let recovery = Recovery { executes: true, ..recovery };
+            let expel = |client: &mut Client| accepted(request(client, &recovery)?);
+            match older_node::has_made(shown) {
+                true => older_node::execute(client, &args.lost_nodes, expel),
+                false => expel(client),
+            }
+        }
     }
-}
-
-fn execute(args: &Args, mut client: Client, plan: &Value) -> Result<()> {
-    let (output, nodes) = (args.connect.output, list(&args.lost_nodes));
-    for voter in client.voters()?.into_iter().filter(|it| args.lost_nodes.contains(&it.id)) {
-        client.remove_voter(voter)?;
-    }
-    let mut report = ask(&mut client, args, true)?;
-    if output != Output::Json && choices(&report) != choices(plan) {
-        note("the cluster has changed since that plan; this one was executed:");
-        show(&report, &nodes)?;
-    }
-    // Before any waiting: a repeated command no longer knows where the partitions ended.
-    restore_advice(&report).inspect(|advice| note(advice));
-    elect_survivors(&mut client, &report)?;
-    let (voters, intended) = replace_voters(&mut client, &args.lost_nodes)?;
-    let last = wait(&mut client, args)?;
-    for key in ["electing", "regaining_replicas", "lacking_replicas"] {
-        report[key] = last[key].clone();
-    }
-    if let Some(quorum) = plan.get("quorum") {
-        report["quorum"] = quorum.clone();
-    }
-    if voters.len() < intended {
-        note(&format!(
-            "the metadata voters are now node(s) {}; start more nodes with the controller role, \
-             {intended} in all, and repeat this command",
-            list(&voters)
-        ));
-    }
-    match output {
-        Output::Json => json(&report)?,
-        _ => summarize(&report, &nodes),
-    }
-    match count(&report, "lost") + count(&report, "offline") {
-        0 => Ok(()),
-        left => bail!("{left} partition(s) stay offline; the plan says why"),
-    }
-}
-
-fn ask(client: &mut Client, args: &Args, executes: bool) -> Result<Value> {
-    accepted(request(client, args, executes)?)
 }
 
 /// The report, which has an `error` if the request was rejected.
-fn request(client: &mut Client, args: &Args, executes: bool) -> Result<Value> {
-    let lost_nodes = args.lost_nodes.clone();
-    let recovery = Recovery { lost_nodes, executes, recreates_empty: args.recreate_empty };
-    let Some((_, report)) = client.recover(&recovery)? else {
+fn request(client: &mut Client, recovery: &Recovery) -> Result<Value> {
+    let Some((_, report)) = client.recover(recovery)? else {
         bail!("this cluster cannot recover from lost nodes; that needs Millrace 0.3 on every node");
     };
     let mut report = serde_json::from_slice(&report).context("the report is not JSON")?;
-    if args.without_store {
-        plan_survivors(&mut report);
+    if recovery.is_without_store && older_node::has_made(&report) {
+        older_node::plan_survivors(&mut report);
     }
     Ok(report)
 }
@@ -230,10 +230,17 @@ fn accepted(report: Value) -> Result<Value> {
 }
 
 /// Waits until the partitions serve, and have the replicas that they can get. Returns the last report.
-fn wait(client: &mut Client, args: &Args) -> Result<Value> {
+fn wait(args: &Args, channel: &mut Channel) -> Result<Value> {
     let (spinner, mut polls) = (progress::spinner("{msg}"), Polls::default());
+    let recovery = Recovery { is_progress: true, ..args.recovery() };
     loop {
-        let report = ask(client, args, false)
+        let report = match channel {
+            Channel::Client(client) => request(client, &recovery).and_then(accepted),
+            Channel::DataDir(survivor) => survivor
+                .ask(&recovery, &Value::Null)
+                .and_then(|report| report.context("the node has stopped")),
+        };
+        let report = report
             .context("the nodes are expelled and the recovery continues, but cannot be watched")?;
         let number = |key: &str| report[key].as_u64().unwrap_or(0);
         spinner.set_message(match (number("electing"), number("regaining_replicas")) {

@@ -1,5 +1,7 @@
 //! Reads and prints the report of a recovery.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use anyhow::Result;
 use serde_json::Value;
 
@@ -7,6 +9,7 @@ use crate::output::{note, print_line, table};
 
 const OFFSETS_TOPIC: &str = "__consumer_offsets";
 const TRANSACTION_STATE_TOPIC: &str = "__transaction_state";
+const INTERNAL_TOPICS: [&str; 3] = [OFFSETS_TOPIC, TRANSACTION_STATE_TOPIC, "__share_group_state"];
 
 pub fn rows<'a>(report: &'a Value, key: &str) -> &'a [Value] {
     report[key].as_array().map_or(&[], Vec::as_slice)
@@ -19,6 +22,17 @@ pub fn waits_for_store(row: &Value) -> bool {
 
 /// How to get back the group offsets of which no replica survives.
 pub fn restore_advice(report: &Value) -> Option<String> {
+    let Some(lost) = report["lost_offsets"].as_array() else { return unrecorded_restore(report) };
+    (!lost.is_empty()).then(|| {
+        format!(
+            "some groups have lost their offsets. Once {OFFSETS_TOPIC} is recreated, stop their \
+             consumers, and run `millrace restore --lost-offsets`"
+        )
+    })
+}
+
+/// Before format version 14 the cluster does not record the loss, so the command has to carry it.
+fn unrecorded_restore(report: &Value) -> Option<String> {
     let until = report["restore_until_ms"].as_i64()?;
     let (mut lost, mut ends) = (Vec::new(), String::new());
     for row in rows(report, "partitions") {
@@ -46,6 +60,15 @@ pub fn restore_advice(report: &Value) -> Option<String> {
 pub fn choices(report: &Value) -> Vec<[&Value; 4]> {
     let keys = ["topic", "partition", "outcome", "node"];
     rows(report, "partitions").iter().map(|row| keys.map(|key| &row[key])).collect()
+}
+
+/// Whether every partition, and the metadata, keeps a majority of its replicas.
+pub fn is_lossless(plan: &Value) -> bool {
+    rows(plan, "partitions").is_empty() && plan["quorum"].is_null()
+}
+
+fn is_internal(row: &Value) -> bool {
+    INTERNAL_TOPICS.iter().any(|topic| row["topic"] == *topic)
 }
 
 pub fn count(report: &Value, outcome: &str) -> usize {
@@ -79,9 +102,14 @@ fn loss(row: &Value) -> String {
             "all records that are not in the object store".to_owned()
         }
         Some("pending") => "the last records, if no survivor has them".to_owned(),
+        Some("continues") if is_internal(row) => "the last changes".to_owned(),
         Some("continues") if !row["store_end_offset"].is_null() => {
             format!("any records from offset {} on", row["store_end_offset"])
         }
+        Some("continues") if row["end_offset"] == 0 && row["was_in_sync"] == false => {
+            "all records, if it had any".to_owned()
+        }
+        Some("continues") if row["end_offset"] == 0 => "nothing known: it is empty".to_owned(),
         Some("continues") if row["high_watermark"] != row["end_offset"] => format!(
             "any records from offset {} on; those from {} on are kept, but not known as committed",
             row["end_offset"], row["high_watermark"]
@@ -115,6 +143,28 @@ fn forgotten_ids(plan: &Value) -> Option<String> {
     })
 }
 
+/// The users' partitions in order, and then one row for each internal topic and outcome.
+fn partition_rows(plan: &Value) -> Vec<Vec<String>> {
+    let (internal, mut own): (Vec<&Value>, Vec<&Value>) =
+        rows(plan, "partitions").iter().partition(|row| is_internal(row));
+    own.sort_by_key(|row| (row["topic"].as_str(), row["partition"].as_i64()));
+    let mut merged: BTreeMap<_, Vec<&Value>> = BTreeMap::new();
+    for row in internal {
+        let key = (cell(&row["topic"]), loss(row), cell(&row["was_in_sync"]));
+        merged.entry(key).or_default().push(row);
+    }
+    let describe = |alike: &[&Value]| {
+        let (first, sources) = (alike[0], BTreeSet::from_iter(alike.iter().map(|it| source(it))));
+        let (partition, replicas) = match alike.len() {
+            1 => (cell(&first["partition"]), cell(&first["replicas"])),
+            count => (format!("{count} of them"), "-".to_owned()),
+        };
+        let (topic, source) = (cell(&first["topic"]), Vec::from_iter(sources).join(" or "));
+        vec![topic, partition, replicas, source, cell(&first["was_in_sync"]), loss(first)]
+    };
+    own.chunks(1).chain(merged.values().map(Vec::as_slice)).map(describe).collect()
+}
+
 pub fn show(plan: &Value, nodes: &str) -> Result<()> {
     let (partitions, transactions) = (rows(plan, "partitions"), rows(plan, "transactions"));
     let cells = |row: &Value, keys: &[&str]| Vec::from_iter(keys.iter().map(|key| cell(&row[key])));
@@ -127,14 +177,12 @@ pub fn show(plan: &Value, nodes: &str) -> Result<()> {
     }
     if partitions.is_empty() {
         print_line(format!("no partition needs node(s) {nodes} for its majority"));
-        if plan["quorum"].is_null() {
+        if is_lossless(plan) {
             print_line("this plan loses no records");
         }
     } else {
-        let keys = ["topic", "partition", "replicas"];
-        let verdict = |row: &Value| vec![source(row), cell(&row["was_in_sync"]), loss(row)];
         let columns = ["topic", "partition", "replicas", "survivor", "was in sync", "may be lost"];
-        table(&columns, partitions.iter().map(|row| [cells(row, &keys), verdict(row)].concat()))?;
+        table(&columns, partition_rows(plan))?;
     }
     if !transactions.is_empty() {
         print_line("");
@@ -173,10 +221,20 @@ pub fn summarize(report: &Value, nodes: &str) {
     if regaining > 0 {
         note(&format!("{regaining} partition(s) are getting new replicas"));
     }
+    let (voters, intended) = (rows(report, "voters").len() as u64, number("voters_intended"));
+    if voters < intended {
+        note(&format!("the metadata quorum has {voters} of {intended} voters"));
+    }
     if lacking > regaining {
         note(&format!(
             "{} partition(s) lack replicas until more nodes join, or have room under millrace.node.partitions.max",
             lacking - regaining
+        ));
+    }
+    if voters < intended || lacking > regaining {
+        note(&format!(
+            "next step: install node(s) {nodes} again, with the same configuration and an empty data \
+             directory"
         ));
     }
     if count(report, "lost") > 0 {
@@ -189,6 +247,26 @@ mod tests {
     use serde_json::json;
 
     use super::*;
+
+    #[test]
+    fn the_plan_lists_the_users_partitions_in_order_and_counts_the_internal_ones() {
+        let row = |topic, partition, end| {
+            json!({ "topic": topic, "partition": partition, "replicas": [1, 2, 3], "node": 1,
+                "outcome": "continues", "end_offset": end, "high_watermark": end, "was_in_sync": true })
+        };
+        let mut rows = Vec::from_iter((0..50).map(|index| row(OFFSETS_TOPIC, index, index)));
+        rows.extend([row("orders", 10, 7), row("orders", 2, 0), row("audit", 0, 3)]);
+        let shown = partition_rows(&json!({ "partitions": rows }));
+        assert_eq!(
+            Vec::from_iter(shown.iter().map(|row| row.join("|"))),
+            [
+                "audit|0|1,2,3|1|yes|any records from offset 3 on",
+                "orders|2|1,2,3|1|yes|nothing known: it is empty",
+                "orders|10|1,2,3|1|yes|any records from offset 7 on",
+                "__consumer_offsets|50 of them|-|1|yes|the last changes",
+            ]
+        );
+    }
 
     #[test]
     fn the_plan_warns_of_the_coordinators_that_forget_their_transactional_ids() {

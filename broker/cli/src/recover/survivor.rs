@@ -1,4 +1,4 @@
-//! Asks a surviving node on this host to rebuild the metadata quorum, through files in its data
+//! Asks a surviving node on this host for a recovery, through files in its data
 //! directory. `broker/recovery/src/quorum/requests.rs` serves them, and says why.
 
 use std::fs::{self, File, Permissions};
@@ -10,6 +10,7 @@ use std::thread::sleep;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail, ensure};
+use client::Recovery;
 use serde_json::{Value, json};
 
 use super::plan::cell;
@@ -17,19 +18,19 @@ use super::plan::cell;
 const REQUEST_FILE: &str = ".millrace/recovery-request";
 const RESPONSE_FILE: &str = ".millrace/recovery-response";
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
-/// A node without a metadata leader takes a request within a second, unless it serves another.
+/// A node that may have lost others takes a request within a second, unless it serves another.
 const PICKUP_TIMEOUT: Duration = Duration::from_secs(5);
-const RESPONSE_TIMEOUT: Duration = Duration::from_secs(90);
+/// Outlasts the rebuild, and the start of the survivors after it.
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(300);
 
 /// The data directory of a running node.
-pub struct Survivor<'a> {
+pub struct Survivor {
     pub dir: PathBuf,
-    pub lost_nodes: &'a [i32],
 }
 
-impl<'a> Survivor<'a> {
+impl Survivor {
     /// The `given` directory, or else one that the plan names, if it is that of a survivor.
-    pub fn find(quorum: &Value, given: Option<&Path>, lost_nodes: &'a [i32]) -> Result<Self> {
+    pub fn find(quorum: &Value, given: Option<&Path>) -> Result<Self> {
         let survives = |dir: &&Path| {
             let has = |key, id| identity(dir, key) == Some(cell(id));
             let mut survivors = quorum["survivors"].as_array().into_iter().flatten();
@@ -45,24 +46,37 @@ impl<'a> Survivor<'a> {
                 cell(&quorum["survivors"])
             );
         };
-        Ok(Survivor { dir: dir.to_owned(), lost_nodes })
+        Ok(Survivor { dir: dir.to_owned() })
     }
 
-    /// The plan of the rebuild, and the token that executes it.
-    pub fn plan(&self) -> Result<Option<(Value, Value)>> {
-        let Some(mut plan) = self.ask(&Value::Null)? else { return Ok(None) };
-        let token = plan.as_object_mut().and_then(|fields| fields.remove("token"));
-        Ok(Some((plan, token.context("the plan has no token")?)))
+    /// The plan, and the token that executes it.
+    pub fn plan(&self, recovery: &Recovery) -> Result<Option<(Value, Value)>> {
+        let Some(mut plan) = self.ask(recovery, &Value::Null)? else { return Ok(None) };
+        let mut take = |key: &str| plan.as_object_mut().and_then(|fields| fields.remove(key));
+        ensure!(
+            take("recovers_partitions").is_some(),
+            "nothing was changed: the node of {} runs an earlier release than this command; restart \
+             it with this release",
+            self.dir.display()
+        );
+        let token = take("token").context("the plan has no token")?;
+        Ok(Some((plan, token)))
     }
 
-    /// With a token, executes that plan. Returns `None` if the node does not take the request,
-    /// because it has a metadata leader or is not running.
-    pub fn ask(&self, token: &Value) -> Result<Option<Value>> {
+    /// With a token, executes that plan. Returns `None` if the node does not take the request.
+    pub fn ask(&self, recovery: &Recovery, token: &Value) -> Result<Option<Value>> {
         let (id, dir) = (RandomState::new().hash_one(()), self.dir.display());
         let [request, response] = [REQUEST_FILE, RESPONSE_FILE].map(|it| self.dir.join(it));
-        let body = json!({ "id": id, "lost_nodes": self.lost_nodes, "token": token });
+        let body = json!({
+            "id": id,
+            "token": token,
+            "lost_nodes": recovery.lost_nodes,
+            "recreates_empty": recovery.recreates_empty,
+            "is_without_store": recovery.is_without_store,
+            "is_progress": recovery.is_progress,
+        });
         write(&request, id, &body).with_context(|| {
-            format!("cannot write to the data directory {dir}; run this command as its node's user")
+            format!("cannot write to the data directory {dir}; run this command as root, or as its node's user")
         })?;
         let began = Instant::now();
         loop {

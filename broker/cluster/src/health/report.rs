@@ -167,6 +167,7 @@ impl Health {
             has_majority,
             voters: metadata_voters(&self.raft).unwrap_or_default(),
             observers: quorum.iter().flat_map(QuorumReport::responding_observers).collect(),
+            data_dir: Some(self.shard.node.drives.home().display().to_string()),
             ..Survey::default()
         };
         // Without a majority, a node that has returned stays fenced.

@@ -81,7 +81,7 @@ impl Surveyor {
     }
 
     /// Plans the recovery from `lost`. With `recreates`, a partition of which nothing survives
-    /// begins again empty.
+    /// begins again empty. `without_store` elects a replica even if its uploads cannot be read.
     ///
     /// # Errors
     /// [`RecoveryError`].
@@ -89,6 +89,7 @@ impl Surveyor {
         &self,
         lost: &BTreeSet<NodeId>,
         recreates: bool,
+        without_store: bool,
     ) -> Result<RecoveryPlan, RecoveryError> {
         let image = self.images.current();
         let stranded = self.choose(&image, &stranded(&image, lost)?).await;
@@ -98,6 +99,7 @@ impl Surveyor {
         for choice @ &Choice { id, from, survivor } in &stranded {
             let topic = image.topic_by_id(id.topic);
             let begins = match stored.get(&id) {
+                Some(Stored::Unreadable) if without_store => false,
                 Some(Stored::Unreadable) => continue,
                 Some(Stored::Until(_)) => true,
                 Some(Stored::Nothing) => recreates,

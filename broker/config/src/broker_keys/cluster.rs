@@ -75,7 +75,7 @@ pub(super) const KEYS: &[Key] = &[
     class("alter.config.policy.class.name", V1).low()
         .rejected(POLICY),
     list("controller.quorum.voters", V1).default("").high()
-        .applied("The metadata voters, as id@host:port pairs; must be the same on every node. If unset, or if it lists only this node, the node forms a single-node cluster."),
+        .applied("The first metadata voters, as id@host:port pairs; must be the same on every node of a new cluster. Afterwards nodes use it to find the cluster, and it needs no edit when voters change. If unset, or if it lists only this node, the node forms a single-node cluster."),
     list("controller.quorum.bootstrap.servers", V1).default("").high()
         .applied("Peer addresses of nodes in the cluster, as host:port pairs. A node with an empty data directory uses them to find and join the cluster; a node that lists only itself bootstraps a new cluster that others can join."),
     int("controller.quorum.election.timeout.ms", V1).default("1000").valid(AtLeast(0)).high()

@@ -21,6 +21,8 @@ pub struct Survey {
     pub responses: BTreeMap<NodeId, NodeState>,
     /// Nodes that were asked, and show no sign of life.
     pub silent: BTreeSet<NodeId>,
+    /// A data directory of the node that makes the report.
+    pub data_dir: Option<String>,
 }
 
 /// What is known about a running node.
@@ -71,6 +73,7 @@ pub fn assess(image: &Image, mut size: QuorumSize, mut survey: Survey) -> Report
     let of_cluster = [
         intent::too_few_voters(image, size, spare),
         intent::too_few_replicas(image),
+        intent::lost_group_offsets(image),
         intent::unknown_leader_racks(image),
     ];
     let stale = availability.cut_off.union(&availability.silent).filter(|it| image.is_live(**it));
@@ -126,6 +129,7 @@ fn availability(image: &Image, survey: &Survey) -> Availability {
         full_disks: drives(FULL_DISKS),
         with_lost_runs: reporting(|it| it.problems.iter().any(|it| it.kind == WAITING_GROUPS)),
         maintenance: image.nodes_in_maintenance().collect(),
+        survivor: survey.data_dir.clone().map(|dir| (image.node, dir)),
         partitions: Default::default(),
     };
     for topic in image.topics() {

@@ -83,6 +83,8 @@ pub struct Availability {
     /// Nodes that report [`WAITING_GROUPS`].
     pub with_lost_runs: BTreeSet<NodeId>,
     pub maintenance: BTreeSet<NodeId>,
+    /// A running node and its data directory, through which the quorum can be rebuilt.
+    pub survivor: Option<(NodeId, String)>,
     pub partitions: Partitions,
 }
 
@@ -338,8 +340,13 @@ impl Availability {
             return Step::wait_after(&start);
         }
         let lost = if down.len() == 1 { "it is" } else { "they are" };
-        let host = if self.has_majority { "" } else { " on the host of a surviving node" };
-        recover(format!("{start}; only if {lost} lost for good and switched off, run{host}"), &down)
+        let run = format!("{start}; only if {lost} lost for good and switched off, run");
+        match &self.survivor {
+            _ if self.has_majority => recover(run, &down),
+            None => recover(format!("{run} on the host of a surviving node"), &down),
+            Some((node, dir)) => recover(format!("{run} on the host of node {}", node.0), &down)
+                .with_option("--data-dir", dir),
+        }
     }
 }
 

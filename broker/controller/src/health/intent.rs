@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use metadata::{Image, NodeId, Redundancy, class_of};
 
-use super::report::{Finding, Step, examples};
+use super::report::{Finding, Step, examples, named};
 use crate::QuorumSize;
 
 /// `spare` is a node that could become a voter.
@@ -16,7 +16,7 @@ pub(super) fn too_few_voters(
     let QuorumSize { voters, intended } = size;
     let message = format!(
         "the metadata quorum has {voters} of {intended} voters, and tolerates {} failed voters \
-         instead of {}; add a voter, or shorten controller.quorum.voters if fewer are intended",
+         instead of {}",
         voters.saturating_sub(1) / 2,
         intended / 2
     );
@@ -26,11 +26,33 @@ pub(super) fn too_few_voters(
             format!("cluster maintenance disable {}", node.0),
         ),
         Some(NodeId(node)) => Step::new("add a voter with", format!("cluster voter add {node}")),
-        None => {
+        None => reinstall(image).unwrap_or_else(|| {
             Step::new("start a new node with the controller role, and repeat", "cluster health")
-        }
+        }),
     };
     (size.missing() > 0).then(|| Finding::new("too-few-voters", message, Vec::new()).with(&step))
+}
+
+/// The step that brings back the nodes that a recovery has expelled, if there are any.
+fn reinstall(image: &Image) -> Option<Step> {
+    let expelled = Vec::from_iter(image.removed.keys().filter(|it| image.is_expelled(**it)));
+    let action = format!(
+        "install {} again with an empty data directory, or add as many new nodes",
+        named(expelled.iter().copied())
+    );
+    (!expelled.is_empty()).then(|| Step::wait_after(&action))
+}
+
+pub(super) fn lost_group_offsets(image: &Image) -> Option<Finding> {
+    let lost = image.unclean.lost_offsets.partitions();
+    let affected = lost.map(|(index, _)| format!("__consumer_offsets-{index}")).collect();
+    let step = Step::new(
+        "stop the consumers of the groups that `millrace restore --lost-offsets --dry-run` lists, \
+         and run",
+        "restore --lost-offsets",
+    );
+    let title = "partitions whose groups have lost their offsets in a recovery";
+    Some(Finding::listing("lost-group-offsets", title, affected)?.with(&step))
 }
 
 pub(super) fn too_few_replicas(image: &Image) -> Option<Finding> {
@@ -43,7 +65,8 @@ pub(super) fn too_few_replicas(image: &Image) -> Option<Finding> {
     affected.sort();
     let step = match topics.values().max()?.saturating_sub(image.live_nodes().count()) {
         0 => Step::wait_after("let the new replicas catch up"),
-        brokers => Step::wait_after(&format!("start {brokers} more broker(s)")),
+        brokers => reinstall(image)
+            .unwrap_or_else(|| Step::wait_after(&format!("start {brokers} more broker(s)"))),
     };
     let message = format!(
         "partitions with fewer replicas than before the recovery ({}): {}; they regain them once \

@@ -111,6 +111,16 @@ impl Step {
         Step { preparation: preparation.into(), arguments: arguments.into() }
     }
 
+    /// Adds an option whose value is quoted for a shell if necessary.
+    pub fn with_option(mut self, name: &str, value: &str) -> Step {
+        let is_plain = value.chars().all(|it| it.is_ascii_alphanumeric() || "/._-".contains(it));
+        self.arguments += &match is_plain {
+            true => format!(" {name} {value}"),
+            false => format!(" {name} '{}'", value.replace('\'', "'\\''")),
+        };
+        self
+    }
+
     /// For a problem that ends by itself after `action`.
     pub fn wait_after(action: &str) -> Step {
         Step::new(format!("{action}, and wait with"), "cluster health --wait 600")

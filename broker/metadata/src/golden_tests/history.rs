@@ -22,6 +22,7 @@ pub(super) fn history() -> Vec<(MetadataRecord, Vec<u8>)> {
     history.extend(maintenance().into_iter().map(owned));
     history.extend(super::link_history::link_history());
     history.extend(unclean_elections().into_iter().map(owned));
+    history.extend(lost_nodes().into_iter().map(owned));
     history
 }
 
@@ -186,5 +187,22 @@ fn unclean_elections() -> Vec<Golden> {
         (CancelReassignment { topic, index: 0 }, b"\x01\x01\x10TTTTTTTTTTTTTTTT\x00"),
         begin(),
         delete_topic(),
+    ]
+}
+
+#[rustfmt::skip]
+fn lost_nodes() -> Vec<Golden> {
+    let recovered = || {
+        let record = UncleanRecord::Recovered { partition: PartitionId { topic: TOPIC, index: 0 }, end: 4 };
+        (Unclean(record), &b"\x0e\x01\x1e\x05TTTTTTTTTTTTTTTT\x00\x08"[..])
+    };
+    vec![
+        (FinalizeFormat { version: FormatVersion::V14 }, b"\x0e\x01\x13\x0e"),
+        (Unclean(UncleanRecord::Removed { directory: TOPIC }), b"\x0e\x01\x1e\x03TTTTTTTTTTTTTTTT"),
+        create_topic(),
+        (Unclean(UncleanRecord::OffsetsLost { index: 2, until_ms: 3 }), b"\x0e\x01\x1e\x04\x04\x06"),
+        recovered(),
+        delete_topic(),
+        (Unclean(UncleanRecord::OffsetsRestored { index: 2 }), b"\x0e\x01\x1e\x06\x04"),
     ]
 }

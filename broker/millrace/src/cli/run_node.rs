@@ -128,8 +128,13 @@ fn run_loaded(loaded: Result<(NodeConfig, Vec<String>), String>) -> i32 {
         return report_failure(&e);
     }
     warnings.iter().for_each(|warning| tracing::warn!("{warning}"));
+    let barred = metadata::expulsion_message(metadata::NodeId(config.node_id));
     match run(config) {
         Ok(()) => 0,
+        Err(message) if message.ends_with(&barred) && service_manager::is_present() => {
+            logs::print_message(&message);
+            service_manager::EXIT_NO_RESTART
+        }
         Err(message) => report_failure(&message),
     }
 }

@@ -2,9 +2,18 @@
 
 use sd_notify::NotifyState;
 
+/// `EX_CONFIG`, which the unit lists in `RestartPreventExitStatus`. Status 1 will not do, because a
+/// restart cures most failures.
+pub(super) const EXIT_NO_RESTART: i32 = 78;
+
+/// Whether the node runs in such a unit.
+pub(super) fn is_present() -> bool {
+    std::env::var_os("NOTIFY_SOCKET").is_some()
+}
+
 /// Does nothing outside such a unit. `status` appears in `systemctl status`.
 pub(super) fn notify_ready(status: String) {
-    if std::env::var_os("NOTIFY_SOCKET").is_none() {
+    if !is_present() {
         return;
     }
     let report = |error: std::io::Error| {

@@ -21,7 +21,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use cluster::{StartError, configured_voters, predecessor};
+use cluster::{StartError, predecessor};
 use context::{DataDirError, Message, NodeContext, OpenedData, Router, ShardContext, Sharded};
 use futures_util::future::{Either, LocalBoxFuture, join_all, select};
 use local_store::checkpoint::LogCheckpoint;
@@ -430,15 +430,7 @@ async fn coordinate_boot(
     if shard.node.config.quorum.is_clustered() {
         task::spawn(Class::Background, shard.cluster.upgrades.clone().run_auto_finalize_loop())
             .detach();
-        task::spawn(
-            Class::Background,
-            configured_voters::reconcile(
-                shard.node.clone(),
-                shard.replicas.raft.clone(),
-                shard.cluster.voters.clone(),
-            ),
-        )
-        .detach();
+        task::spawn(Class::Background, shard.cluster.vacancies.clone().claim_vote()).detach();
         task::spawn(
             Class::Background,
             predecessor::watch(

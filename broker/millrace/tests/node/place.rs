@@ -89,6 +89,14 @@ impl Place {
         sentence(super::process::rejected(self.command(quorum, &[])))
     }
 
+    /// Starts the node, and expects it to wait for its id, with these words in its log.
+    pub fn waiting(&self, quorum: &str, words: &str) -> Starting {
+        let (starting, log) = Node::spawn_listening(self.command(quorum, &[]));
+        log.wait_for("waiting for this node's id");
+        log.wait_for(words);
+        starting
+    }
+
     pub fn recover(&self, quorum: &str, more: &[&str]) -> Output {
         let mut command = Command::new(binary());
         command.arg("recover").arg("--config").arg(self.file(quorum)).args(more);

@@ -2,10 +2,12 @@
 
 use std::fs;
 
+use serde_json::Value;
+
 use super::point_in_time::committed;
 use super::site::{Site, succeeds};
 use super::tiers::{logs, millrace};
-use crate::node::place::{Place, places, voters, wait_fenced};
+use crate::node::place::{Place, command_json, places, voters, wait_fenced, wait_for_problems};
 use crate::node::records::{create, write};
 use crate::node::{Node, eventually};
 use crate::share_groups::transactions::Producer;
@@ -90,7 +92,21 @@ fn a_replica_continues_without_an_unreadable_store_only_on_request() {
 }
 
 #[test]
-fn the_printed_command_restores_lost_group_offsets_and_skips_no_record() {
+fn the_cluster_remembers_lost_group_offsets_over_several_runs_and_skips_no_record() {
+    restore_lost_offsets(|_, _| "restore --lost-offsets".to_owned());
+}
+
+#[test]
+fn a_list_of_partitions_restores_lost_group_offsets_from_the_store() {
+    restore_lost_offsets(|file, until| {
+        format!(
+            "restore --server-config {file} --lost-offsets 0,1,2 --until @{until} --at-most=cut:0:0"
+        )
+    });
+}
+
+/// `command` gets the node's file, and the time of the loss.
+fn restore_lost_offsets(command: fn(&str, &Value) -> String) {
     let site = Site::new();
     let all = places(site.dir.path(), &[1, 2]);
     let survivor = all[0].start(&settings(&site, &all));
@@ -112,16 +128,19 @@ fn the_printed_command_restores_lost_group_offsets_and_skips_no_record() {
     }
     lost.kill();
     wait_fenced(&all[0], 2);
-    let output =
-        run(&survivor, "cluster recover --lost-nodes 2 --allow-data-loss --recreate-empty");
+    let recover = ["cluster", "recover", "--lost-nodes", "2", "--allow-data-loss"];
+    let first = command_json(&all[0], &recover);
+    let output = run(&survivor, &format!("{} --recreate-empty", recover.join(" ")));
+    assert!(output.contains("`millrace restore --lost-offsets`"), "{output}");
+    let problems = wait_for_problems(&all[0], &["lost-group-offsets"]);
+    assert_eq!(problems[0]["command"], "millrace restore --lost-offsets");
     crate::node::place::write(&all[0], "cut", 0..9);
     seek("behind", 1);
     seek("jumped", 9);
     run(&survivor, "backup now");
 
-    let printed = output.split('`').find_map(|it| it.strip_prefix("millrace ")).expect(&output);
     let file = all[0].file(&settings(&site, &all)).display().to_string();
-    let restore = printed.replace("/etc/millrace/server.properties", &file);
+    let restore = command(&file, &first["restore_until_ms"]);
     let offsets = |group| {
         let offsets = survivor.client().describe_group(group).unwrap().offsets;
         Vec::from_iter(offsets.iter().filter_map(|it| it.committed))
@@ -130,4 +149,5 @@ fn the_printed_command_restores_lost_group_offsets_and_skips_no_record() {
     assert_eq!(offsets("jumped"), [9]);
     run(&survivor, &restore);
     assert_eq!(["job", "behind", "jumped"].map(offsets), [vec![0, 4], vec![1], vec![4]]);
+    wait_for_problems(&all[0], &[]);
 }

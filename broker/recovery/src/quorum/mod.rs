@@ -10,7 +10,7 @@
 //!    and leads a new log as its only voter. The others are its learners, and get a snapshot.
 //!
 //! A rebuild that is interrupted at any point is completed by another. Data groups are untouched:
-//! those with a majority keep serving, and the others then get unclean elections.
+//! those with a majority keep serving, and the same request then recovers the others.
 
 mod calls;
 mod rebuild;

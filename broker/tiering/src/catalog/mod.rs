@@ -10,6 +10,7 @@ mod contents;
 mod custody;
 mod deleted_topics;
 mod error;
+mod lost_offsets;
 mod manifest_writer;
 mod other_history;
 mod settings;
@@ -22,6 +23,7 @@ pub use commands::{
     stored_secrets, unknown_objects, write_catalogs,
 };
 pub use error::CustodyError;
+pub use lost_offsets::{StoredGroups, stored_groups};
 pub use manifest_writer::ManifestDemand;
 pub use settings::{SecretsState, secrets_key};
 pub(crate) use stored_manifests::newest_manifest;

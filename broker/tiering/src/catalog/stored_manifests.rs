@@ -97,7 +97,10 @@ pub(super) async fn list(bucket: &Bucket) -> Result<ManifestListing, StoreError>
 }
 
 /// `None` if the manifest is missing or corrupt.
-async fn read(bucket: &Bucket, name: ManifestName) -> Result<Option<Arc<Manifest>>, StoreError> {
+pub(super) async fn read(
+    bucket: &Bucket,
+    name: ManifestName,
+) -> Result<Option<Arc<Manifest>>, StoreError> {
     // The shard checks only the frame; the body may be large.
     let check = |bytes: Bytes| decode_object::<()>(&bytes).is_ok().then_some(bytes);
     let bytes = bucket.read_valid(&name.key(bucket.layout()), None, check).await?;

@@ -1,5 +1,5 @@
 //! All nodes but one are destroyed. The survivor continues as after `millrace recover`, and empty
-//! nodes with new ids join on the other machines.
+//! nodes join on the other machines: with new ids, or with their old configuration.
 //!
 //! This ends a run: a recovery breaks Raft's invariants on purpose, and the other workloads take a
 //! node's id for its index.
@@ -34,8 +34,11 @@ pub async fn run(cluster: &Rc<Cluster>) -> Result<(), String> {
     liveness::wait_for_leaders(cluster).await?;
     isr::wait_until_full(cluster).await?;
     let survivor = cluster.below(cluster.plan.voters as u64) as usize;
-    let factors =
-        factors_on(survivor, Client::with_bootstrap(cluster, vec![survivor]).metadata().await);
+    let metadata = Client::with_bootstrap(cluster, vec![survivor]).metadata().await;
+    let partitions: usize = metadata.topics.iter().map(|topic| topic.partitions.len()).sum();
+    let factors = factors_on(survivor, metadata);
+    // An id is free only if no partition stays offline with a replica under it.
+    let keeps_ids = factors.len() == partitions && cluster.plan.choice("old ids", 2) == 0;
     let others = || (0..cluster.nodes.len()).filter(|index| *index != survivor);
     faults::stop(cluster, &cluster.nodes[survivor]).await;
     let dir = Path::new(drives::dirs(&cluster.plan)[0]);
@@ -62,8 +65,10 @@ pub async fn run(cluster: &Rc<Cluster>) -> Result<(), String> {
         while !cluster.is_ready(survivor) {
             sleep(POLL_INTERVAL).await;
         }
-        others()
-            .for_each(|index| cluster.start_with(index, |it| as_new_node(&it, index, survivor)));
+        others().for_each(|index| match keeps_ids {
+            true => cluster.start(index),
+            false => cluster.start_with(index, |it| as_new_node(&it, index, survivor)),
+        });
         wait_until_regained(cluster, survivor, &factors).await
     });
     let replicas = regained.await.map_err(|_| {

@@ -7,6 +7,7 @@ pub mod operator;
 #[cfg(test)]
 pub mod pairs;
 mod records;
+mod reinstall;
 mod scenario;
 
 pub use scenario::run;

@@ -39,7 +39,8 @@ pub async fn voters(client: &mut Client) -> Vec<usize> {
 /// Sends one request for a recovery, and returns its error code and its report.
 pub async fn ask(client: &mut Client, lost: &[usize], executes: bool) -> (i16, Value) {
     let lost_nodes = lost.iter().map(|node| *node as i32 + 1).collect();
-    let request = Recovery { lost_nodes, executes, recreates_empty: true }.request();
+    let request =
+        Recovery { lost_nodes, executes, recreates_empty: true, ..Recovery::default() }.request();
     let response = client.send_to_any(&request).await;
     let report = recovery::report(&response).expect("every node knows the request");
     (response.error_code, serde_json::from_slice(report).expect("the report is JSON"))
@@ -55,29 +56,24 @@ pub async fn recover(cluster: Rc<Cluster>, lost: Vec<usize>) -> Value {
 pub async fn recover_with(mut client: Client, lost: &[usize]) -> Value {
     loop {
         sleep(POLL_INTERVAL).await;
-        let (code, mut report) = ask(&mut client, lost, false).await;
+        let (code, report) = ask(&mut client, lost, true).await;
         if code == 0 {
-            remove_voters(&mut client, lost).await;
-            let code;
-            (code, report) = ask(&mut client, lost, true).await;
-            if code == 0 {
-                return report;
-            }
+            return report;
         }
         client.cluster.last_missing.replace(report.to_string());
     }
 }
 
-async fn remove_voters(client: &mut Client, lost: &[usize]) {
+/// Tries once to take the vote of a node.
+pub async fn remove_voter(client: &mut Client, removed: usize) {
     let node = client.first_bootstrap_node();
     let Ok(quorum) = voters::describe(client, node).await else { return };
     for voter in quorum.current_voters {
-        if lost.contains(&(voter.replica_id.0 as usize - 1)) {
+        if voter.replica_id.0 as usize - 1 == removed {
             let request = RemoveRaftVoterRequest::default()
                 .with_cluster_id(None)
                 .with_voter_id(voter.replica_id.0)
                 .with_voter_directory_id(voter.replica_directory_id);
-            // The recovery is rejected while this has failed.
             client.send_to_any(&request).await;
         }
     }

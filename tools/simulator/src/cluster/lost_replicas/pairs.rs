@@ -6,9 +6,9 @@
 use super::super::client::Client;
 use super::super::plan::{CLIENT_PORT, Topic};
 use super::super::{Cluster, TopicPartition, faults, topics};
-use super::operator;
 use super::records::{self, Acknowledged};
 use super::scenario::{placement, within};
+use super::{operator, reinstall};
 use runtime::time::{sleep, timeout};
 use serde_json::{Value, json};
 use std::rc::Rc;
@@ -39,6 +39,8 @@ pub enum Course {
     /// The command is killed and a survivor crashes. The lost nodes return as soon as any survivor
     /// has given them up.
     Interrupted,
+    /// The lost nodes are installed again, before or after one command without a client.
+    Reinstalled,
 }
 
 pub struct Loss {
@@ -54,6 +56,9 @@ impl Loss {
         let (cluster, acknowledged) = (&self.cluster, Acknowledged::default());
         within(cluster, "prepare", self.prepare(&acknowledged)).await??;
         self.lose().await;
+        if self.course == Course::Reinstalled {
+            return self.reinstall(&acknowledged).await;
+        }
         if self.course == Course::Interrupted {
             within(cluster, "begin a recovery", self.interrupt()).await?;
         }
@@ -64,8 +69,49 @@ impl Loss {
         within(cluster, "check the records after a restart", self.check(&acknowledged)).await?
     }
 
+    async fn reinstall(&self, acknowledged: &Acknowledged) -> Result<(), String> {
+        let (cluster, start) = (&self.cluster, |node| self.start(node));
+        let (early, late): (Vec<usize>, Vec<usize>) =
+            self.lost.iter().partition(|_| cluster.below(2) == 0);
+        for node in self.lost {
+            cluster.nodes[node].ended().await;
+            reinstall::wipe(cluster, node);
+        }
+        early.iter().copied().for_each(start);
+        sleep(PAUSE).await;
+        if let Some(node) = early.iter().find(|node| cluster.is_ready(**node)) {
+            return Err(format!("empty node {node} has joined before the recovery"));
+        }
+        within(cluster, "recover", self.recover_through_files()).await?;
+        late.iter().copied().for_each(start);
+        let (all, mut client) =
+            ([self.survivors(), self.lost.to_vec()].concat(), self.client(self.survivors()));
+        reinstall::crash_one(cluster, &all, start).await;
+        reinstall::wait_until_joined(&mut client, &all, |voters| voters == VOTERS).await?;
+        within(cluster, "check the records", self.check(acknowledged)).await??;
+        reinstall::remove_and_reinstall(&mut client, self.lost[0], &self.survivors(), start)
+            .await?;
+        within(cluster, "check the records after a removal", self.check(acknowledged)).await?
+    }
+
+    /// Executes one plan. If its response is late, a node that has rejoined shows its success.
+    async fn recover_through_files(&self) {
+        let asked = *self.cluster.pick(&self.survivors()).expect("three nodes survive");
+        while !self.lost.iter().any(|node| self.cluster.is_ready(*node)) {
+            if let token @ Value::Number(_) = self.request(asked, Value::Null).await["token"].take()
+                && !self.request(asked, token).await["electing"].is_null()
+            {
+                return;
+            }
+        }
+    }
+
     fn is_broker(&self, node: usize) -> bool {
         node >= VOTERS || !self.has_dedicated_controllers
+    }
+
+    fn replication(&self) -> i16 {
+        if self.has_dedicated_controllers { 2 } else { 3 }
     }
 
     fn loses_quorum(&self) -> bool {
@@ -100,7 +146,7 @@ impl Loss {
         (0..NODES).for_each(|node| self.start(node));
         sleep(PAUSE).await;
         let mut client = self.client(0..NODES);
-        let replication = if self.has_dedicated_controllers { 2 } else { 3 };
+        let replication = self.replication();
         if !self.survivors().contains(&NODES) {
             let on_all = [("min.insync.replicas", &*replication.to_string())];
             create(&mut client, "on-all", replication, &on_all).await?;
@@ -197,11 +243,13 @@ impl Loss {
         self.cluster.nodes[node].with_disk(|disk| disk.read(format!("{PRIVATE_DIR}/{file}")))
     }
 
-    /// Writes a request file as the command does. A node with a metadata leader does not respond.
+    /// Writes a request file as the command does. A node that sees none down does not respond.
     async fn request(&self, node: usize, token: Value) -> Value {
         let (cluster, path) = (&self.cluster, format!("{PRIVATE_DIR}/recovery-request"));
         let (id, lost_nodes) = (cluster.value(), self.lost.map(|node| node + 1));
-        let body = json!({ "id": id, "lost_nodes": lost_nodes, "token": token }).to_string();
+        let body =
+            json!({ "id": id, "lost_nodes": lost_nodes, "token": token, "recreates_empty": true })
+                .to_string();
         cluster.nodes[node].with_disk(|disk| disk.put(path, body.as_bytes())).expect("it has room");
         let response = timeout(PAUSE, async {
             loop {
@@ -237,13 +285,18 @@ impl Loss {
     /// Every survivor runs, and every partition has its replicas and records, and takes more.
     async fn check(&self, acknowledged: &Acknowledged) -> Result<(), String> {
         let (cluster, mut client) = (&self.cluster, self.client(self.survivors()));
-        let brokers = self.survivors().into_iter().filter(|node| self.is_broker(*node)).count();
+        let is_reinstalled = self.course == Course::Reinstalled;
+        let brokers = match is_reinstalled {
+            true => self.replication() as usize,
+            false => self.survivors().into_iter().filter(|node| self.is_broker(*node)).count(),
+        };
         for at in acknowledged.partitions() {
             let wanted = if at.0 == "late" || at.0.ends_with("-once") { 1 } else { brokers };
             loop {
                 let replicas = placement(&mut client).await.remove(&at).unwrap_or_default();
                 cluster.last_missing.replace(format!("{at:?} is on {replicas:?}"));
-                if replicas.len() == wanted && !replicas.iter().any(|it| self.lost.contains(it)) {
+                let has_left = is_reinstalled || !replicas.iter().any(|it| self.lost.contains(it));
+                if replicas.len() == wanted && has_left {
                     break;
                 }
                 sleep(POLL_INTERVAL).await;

@@ -5,9 +5,9 @@ use super::super::features::Feature;
 use super::super::plan::Topic;
 use super::super::stored::Stored;
 use super::super::topic_kind::TopicKind;
-use super::super::{Cluster, TopicPartition, faults, isr, liveness};
-use super::operator;
+use super::super::{Cluster, TopicPartition, drives, faults, isr, liveness};
 use super::records::{self, Acknowledged, Values};
+use super::{operator, reinstall};
 use futures_util::future::join;
 use runtime::task::{Class, spawn};
 use runtime::time::{sleep, timeout};
@@ -158,7 +158,8 @@ impl Scene<'_> {
         (0..self.cluster.nodes.len()).filter(|node| !self.lost.contains(node)).collect()
     }
 
-    /// Two operators recover at once, while survivors crash. Then the lost nodes try to return.
+    /// Two operators recover at once, while survivors crash. Then the lost nodes try to return, and
+    /// are installed again.
     async fn recover(&self) -> Result<(), String> {
         let (cluster, stored) = (self.cluster, self.stored_on_survivors());
         let operator = || operator::recover(cluster.clone(), self.lost.clone());
@@ -190,6 +191,25 @@ impl Scene<'_> {
             }
         }
         cluster.mark("two lost nodes were expelled, and their partitions continued");
+        // With these, a machine is not new just because its one directory is gone.
+        if drives::has_several(cluster) || cluster.has(Feature::Tiered) {
+            return Ok(());
+        }
+        self.reinstall(&mut client).await
+    }
+
+    /// The lost nodes start empty while the survivors start, and any node crashes.
+    async fn reinstall(&self, client: &mut Client) -> Result<(), String> {
+        let (cluster, all) = (self.cluster, Vec::from_iter(0..self.cluster.nodes.len()));
+        let start = |node| cluster.start(node);
+        self.lost.iter().for_each(|node| reinstall::wipe(cluster, *node));
+        all.iter().copied().for_each(start);
+        reinstall::crash_one(cluster, &all, start).await;
+        reinstall::wait_until_joined(client, &all, |_| true).await?;
+        reinstall::remove_and_reinstall(client, self.lost[0], &self.survivors(), start).await?;
+        for at in &self.own {
+            within(cluster, "use a partition", self.check_records(client, at)).await??;
+        }
         Ok(())
     }
 
@@ -258,14 +278,7 @@ impl Scene<'_> {
     async fn crash_survivors(&self) {
         let cluster = self.cluster;
         for _ in 0..cluster.below(4) {
-            let index = *cluster.pick(&self.survivors()).expect("most nodes survive");
-            let node = &cluster.nodes[index];
-            node.crash_at_disk_operation(1 + cluster.below(40), faults::any_crash(cluster));
-            if timeout(Duration::from_secs(15), node.ended()).await.is_err() {
-                node.kill();
-                node.ended().await;
-            }
-            cluster.start(index);
+            reinstall::crash_one(cluster, &self.survivors(), |node| cluster.start(node)).await;
             cluster.mark("a survivor crashed during a recovery");
         }
     }

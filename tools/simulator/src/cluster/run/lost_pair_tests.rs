@@ -43,3 +43,8 @@ fn any_two_nodes_are_given_up_after_all_have_lost_power() {
 fn an_interrupted_recovery_from_any_two_nodes_is_completed_by_the_next() {
     assert_recovers(Course::Interrupted);
 }
+
+#[test]
+fn any_two_nodes_are_installed_again_under_their_ids_and_stay_out_once_removed() {
+    assert_recovers(Course::Reinstalled);
+}

@@ -25,7 +25,7 @@ const THREADS: usize = 2;
 #[derive(clap::Args)]
 pub(in crate::cli) struct RestoreArgs {
     /// The lost cluster's millrace.remote.url.
-    #[arg(required_unless_present = "server_config")]
+    #[arg(required_unless_present_any = ["server_config", "lost_offsets"])]
     url: Option<String>,
     /// A server.properties whose millrace.remote.* keys give the store and its credentials;
     /// without it, credentials come from the cloud's environment variables.
@@ -63,6 +63,9 @@ pub(in crate::cli) fn run(args: &RestoreArgs, errors: cli::ErrorFormat) -> i32 {
 }
 
 fn restore(args: &RestoreArgs) -> Result<(), Box<dyn Error>> {
+    if args.lost.is_left_to_cluster() {
+        return args.lost.restore_pending(&args.selection, &args.load);
+    }
     let (options, key) = store_and_key(args)?;
     let store = Arc::new(SideStore::start(options, THREADS)?);
     if args.lost.is_requested() {

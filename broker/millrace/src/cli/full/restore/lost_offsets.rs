@@ -1,6 +1,9 @@
 //! Gives a recovered cluster the group offsets of its recreated partitions of `__consumer_offsets`.
 //!
-//! Invariant: no group moves forward, so the commands of several recoveries may run in any order.
+//! The cluster knows which they are, and reads them from its store. With a list of partitions, the
+//! command reads the store itself, which is the only way before format version 14.
+//!
+//! Invariant: no group moves forward, so the command can be repeated.
 
 use std::collections::BTreeMap;
 use std::error::Error;
@@ -10,7 +13,7 @@ use client::{Client, ClientError, CopiedOffset, Copies, Partitions, TopicOffsets
 use remote_archive::Archive;
 use remote_log::{Layout, Manifest, ObjectStore, decode_object};
 use remote_store::SideStore;
-use serde_json::json;
+use serde_json::{Value, json};
 
 use super::origin::choose_cluster;
 use super::selection::Selection;
@@ -21,13 +24,16 @@ const OFFSETS_PER_COMMIT: usize = 1000;
 type Limit = ((String, i32), i64);
 type Groups = BTreeMap<String, Vec<CopiedOffset>>;
 
+/// A group, a topic, a partition, the offset and its metadata.
+type StoredOffset = (String, String, i32, i64, String);
+
 #[derive(clap::Args)]
 pub(super) struct LostOffsets {
-    /// Restore only the group offsets of these partitions of __consumer_offsets, into their own
-    /// cluster; `cluster recover` prints the command.
-    #[arg(long, value_name = "LIST", value_delimiter = ',', requires = "until",
+    /// Restore only the group offsets that `cluster recover` has lost. With a LIST of partitions of
+    /// __consumer_offsets, take those from the store's restore point before --until instead.
+    #[arg(long, value_name = "LIST", value_delimiter = ',', num_args = 0..=1,
         conflicts_with_all = ["verify", "list", "suffix", "deleted", "skip_groups", "unknown_segments"])]
-    lost_offsets: Vec<i32>,
+    lost_offsets: Option<Vec<i32>>,
     /// With --lost-offsets, the highest offset for a partition that has lost records, as
     /// TOPIC:PARTITION:OFFSET; repeatable.
     #[arg(long, value_name = "LIMIT", requires = "lost_offsets", value_parser = parse_limit)]
@@ -44,7 +50,41 @@ fn parse_limit(text: &str) -> Result<Limit, &'static str> {
 
 impl LostOffsets {
     pub fn is_requested(&self) -> bool {
-        !self.lost_offsets.is_empty()
+        self.lost_offsets.is_some()
+    }
+
+    /// Whether the cluster chooses the offsets, so that the command needs no store.
+    pub fn is_left_to_cluster(&self) -> bool {
+        self.lost_offsets.as_ref().is_some_and(Vec::is_empty)
+    }
+
+    pub fn restore_pending(
+        &self,
+        selection: &Selection,
+        load: &cli::LoadArgs,
+    ) -> Result<(), Box<dyn Error>> {
+        if selection.until.is_some() {
+            return Err("the cluster chooses the restore point; leave out --until".into());
+        }
+        let mut client = load.client().map_err(|error| format!("{error:#}"))?;
+        let mut report = ask(&mut client, &[])?.ok_or(
+            "this cluster does not record lost offsets; run the command that `cluster recover` printed",
+        )?;
+        let pending: Vec<Value> = serde_json::from_value(report["partitions"].take())?;
+        if pending.iter().any(|it| it["point_ms"].is_null()) && !selection.allow_data_loss {
+            return Err("nothing was changed: the store has no restore point from before the \
+                        recovery; to give up those offsets, repeat with --allow-data-loss"
+                .into());
+        }
+        if let Some(ms) = pending.iter().filter_map(|it| it["point_ms"].as_i64()).min() {
+            cli::note(&format!("groups continue at the restore point {}", cli::show_time(ms)));
+        }
+        let (mut partitions, mut offsets) = (Vec::new(), Vec::new());
+        for mut it in pending {
+            partitions.push(serde_json::from_value(it["partition"].take())?);
+            offsets.extend(serde_json::from_value::<Vec<StoredOffset>>(it["offsets"].take())?);
+        }
+        self.commit(client, &partitions, offsets, selection, load)
     }
 
     pub fn restore(
@@ -54,6 +94,9 @@ impl LostOffsets {
         selection: &Selection,
         load: &cli::LoadArgs,
     ) -> Result<(), Box<dyn Error>> {
+        if selection.until.is_none() {
+            return Err("--lost-offsets with a list needs --until; leave the list out".into());
+        }
         let mut client = load.client().map_err(|error| format!("{error:#}"))?;
         let own = client.cluster_id()?;
         let archive = choose_cluster(store, directory.or(own.as_deref()), selection, None)?;
@@ -61,13 +104,40 @@ impl LostOffsets {
             return Err("--lost-offsets restores only into the cluster that wrote them".into());
         }
         let manifest = read_point(store, &archive, selection.until)?;
-        let groups = self.choose(&manifest, selection, &mut client)?;
+        let topics = client.topics()?.into_iter();
+        let names = BTreeMap::from_iter(topics.map(|it| (*it.id.as_bytes(), it.name)));
+        let (partitions, mut offsets) = (self.lost_offsets.as_deref().unwrap_or(&[]), Vec::new());
+        for group in partitions.iter().filter_map(|it| manifest.groups.get(it)).flatten() {
+            offsets.extend(group.offsets.iter().filter_map(|it| {
+                let topic = names.get(&it.topic)?.clone();
+                Some((group.id.clone(), topic, it.index, it.offset, it.metadata.clone()))
+            }));
+        }
+        self.commit(client, partitions, offsets, selection, load)
+    }
+
+    /// Gives the groups their offsets, and ends the pending restore of `partitions` if that was all.
+    fn commit(
+        &self,
+        mut client: Client,
+        partitions: &[i32],
+        mut offsets: Vec<StoredOffset>,
+        selection: &Selection,
+        load: &cli::LoadArgs,
+    ) -> Result<(), Box<dyn Error>> {
+        let stored = offsets.len();
+        offsets.retain(|(_, topic, ..)| selection.includes(topic));
+        let ends_restore = offsets.len() == stored && !partitions.is_empty() && !load.is_dry_run();
+        let groups = self.choose(offsets, &mut client)?;
         let (mut copies, mut restored, total) = (Copies::new(client), Vec::new(), groups.len());
         for (group, offsets) in groups {
             match if load.is_dry_run() { Ok(()) } else { rewind(&mut copies, &group, offsets) } {
                 Ok(()) => restored.push(group),
                 Err(error) => cli::note(&error.to_string()),
             }
+        }
+        if ends_restore && restored.len() == total {
+            ask(copies.client(), partitions)?;
         }
         if load.wants_json() {
             cli::print_line(
@@ -87,29 +157,33 @@ impl LostOffsets {
     /// The stored offsets, within the records that have survived.
     fn choose(
         &self,
-        manifest: &Manifest,
-        selection: &Selection,
+        stored: Vec<StoredOffset>,
         client: &mut Client,
     ) -> Result<Groups, ClientError> {
-        let topics = client.topics()?.into_iter().filter(|it| selection.includes(&it.name));
-        let names = BTreeMap::from_iter(topics.map(|it| (*it.id.as_bytes(), it.name)));
         let starts = Partitions::of(client).start_offsets()?;
         let ends = Partitions::of(client).end_offsets()?;
         let (limits, mut groups) = (TopicOffsets::from_iter(self.at_most.clone()), Groups::new());
-        for group in self.lost_offsets.iter().filter_map(|it| manifest.groups.get(it)).flatten() {
-            for stored in &group.offsets {
-                let Some(topic) = names.get(&stored.topic) else { continue };
-                let key = (topic.clone(), stored.index);
-                let bounds = limits.get(&key).into_iter().chain(ends.get(&key));
-                let offset = bounds.copied().fold(stored.offset, i64::min);
-                // Before the start, `auto.offset.reset` could move the group to the end.
-                let offset = offset.max(starts.get(&key).copied().unwrap_or(0));
-                let ((topic, partition), metadata) = (key, stored.metadata.clone());
-                let copied = CopiedOffset { topic, partition, offset, metadata };
-                groups.entry(group.id.clone()).or_default().push(copied);
-            }
+        for (group, topic, index, offset, metadata) in stored {
+            let key = (topic, index);
+            let bounds = limits.get(&key).into_iter().chain(ends.get(&key));
+            let offset = bounds.copied().fold(offset, i64::min);
+            // Before the start, `auto.offset.reset` could move the group to the end.
+            let offset = offset.max(starts.get(&key).copied().unwrap_or(0));
+            let (topic, partition) = key;
+            let copied = CopiedOffset { topic, partition, offset, metadata };
+            groups.entry(group).or_default().push(copied);
         }
         Ok(groups)
+    }
+}
+
+/// The report of [`Client::lost_offsets`]; `None` if the node does not know the request.
+fn ask(client: &mut Client, restored: &[i32]) -> Result<Option<Value>, Box<dyn Error>> {
+    let Some((_, bytes)) = client.lost_offsets(restored)? else { return Ok(None) };
+    let report: Value = serde_json::from_slice(&bytes)?;
+    match report["error"].as_str() {
+        Some(error) => Err(error.into()),
+        None => Ok(Some(report)),
     }
 }
 

@@ -1,4 +1,5 @@
-//! `--without-store`: unclean elections of the replicas that a recovery leaves waiting for the store.
+//! The steps of a recovery that nodes before release 0.5 leave to the command: the change of the
+//! voters, and the elections of `--without-store`.
 
 use anyhow::{Context, Result, ensure};
 use client::{Client, Connection, ErrorCode};
@@ -8,11 +9,33 @@ use serde_json::Value;
 
 use super::plan::{cell, rows, waits_for_store};
 use crate::output::note;
+use crate::remove::replace_voters;
 
 const UNCLEAN: i8 = 1;
 /// An election that has timed out goes on.
 const BEGUN: [ErrorCode; 3] =
     [ErrorCode::None, ErrorCode::RequestTimedOut, ErrorCode::ElectionNotNeeded];
+
+/// Whether a report is that of such a node.
+pub fn has_made(report: &Value) -> bool {
+    report["voters"].is_null()
+}
+
+/// Executes a recovery, of which `expel` is the node's part.
+pub fn execute(
+    client: &mut Client,
+    lost: &[i32],
+    expel: impl FnOnce(&mut Client) -> Result<Value>,
+) -> Result<Value> {
+    for voter in client.voters()?.into_iter().filter(|it| lost.contains(&it.id)) {
+        client.remove_voter(voter)?;
+    }
+    let mut report = expel(client)?;
+    elect_survivors(client, &report)?;
+    let (voters, intended) = replace_voters(client, lost)?;
+    (report["voters"], report["voters_intended"]) = (voters.into(), intended.into());
+    Ok(report)
+}
 
 /// Adds the elections to the cluster's plan.
 pub fn plan_survivors(report: &mut Value) {
@@ -23,7 +46,7 @@ pub fn plan_survivors(report: &mut Value) {
 }
 
 /// Begins the elections that [`plan_survivors`] has added.
-pub fn elect_survivors(client: &mut Client, report: &Value) -> Result<()> {
+fn elect_survivors(client: &mut Client, report: &Value) -> Result<()> {
     let is_added = |row: &&Value| waits_for_store(row) && row["outcome"] == "continues";
     let topics = Vec::from_iter(rows(report, "partitions").iter().filter(is_added).map(|row| {
         TopicPartitions::default()
