@@ -23,6 +23,7 @@ pub(super) fn history() -> Vec<(MetadataRecord, Vec<u8>)> {
     history.extend(super::link_history::link_history());
     history.extend(unclean_elections().into_iter().map(owned));
     history.extend(deletion_after_uploads().into_iter().map(owned));
+    history.extend(lost_nodes().into_iter().map(owned));
     history
 }
 
@@ -200,5 +201,21 @@ fn deletion_after_uploads() -> Vec<Golden> {
         (Remote(RemoteRecord::AbortTransactions(TOPIC)), b"\x0e\x01\x1b\x03TTTTTTTTTTTTTTTT"),
         (Remote(RemoteRecord::DeletionLoss(loss)), b"\x0e\x01\x1b\x04TTTTTTTTTTTTTTTT\x01t\x01d"),
         delete_topic(),
+    ]
+}
+
+#[rustfmt::skip]
+fn lost_nodes() -> Vec<Golden> {
+    let recovered = || {
+        let record = UncleanRecord::Recovered { partition: PartitionId { topic: TOPIC, index: 0 }, end: 4 };
+        (Unclean(record), &b"\x0e\x01\x1e\x05TTTTTTTTTTTTTTTT\x00\x08"[..])
+    };
+    vec![
+        (Unclean(UncleanRecord::Removed { directory: TOPIC }), b"\x0e\x01\x1e\x03TTTTTTTTTTTTTTTT"),
+        create_topic(),
+        (Unclean(UncleanRecord::OffsetsLost { index: 2, until_ms: 3 }), b"\x0e\x01\x1e\x04\x04\x06"),
+        recovered(),
+        delete_topic(),
+        (Unclean(UncleanRecord::OffsetsRestored { index: 2 }), b"\x0e\x01\x1e\x06\x04"),
     ]
 }

@@ -3,8 +3,8 @@
 mod backup;
 mod bad_items;
 mod deletion;
-mod grace;
 mod effective_configs;
+mod grace;
 mod lifecycle;
 mod lost_objects;
 mod manifests;

@@ -6,8 +6,8 @@
 pub mod backup;
 mod contents;
 mod damage;
-mod grace;
 mod dated_topics;
+mod grace;
 pub mod group_offsets;
 mod low_space;
 pub mod points;

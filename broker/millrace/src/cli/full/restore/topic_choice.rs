@@ -64,6 +64,7 @@ fn candidates(
     target: &Target,
 ) -> BTreeMap<String, Vec<Candidate>> {
     let mut deleted = Vec::from_iter(deleted_topics(archive));
+    deleted.retain(|_| !archive.is_at_point());
     deleted.sort_by_key(|it| it.deleted_ms);
     let deleted = deleted.into_iter().map(|it| Candidate {
         topic: it.topic.clone(),
