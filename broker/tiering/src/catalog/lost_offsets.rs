@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use context::Sharded;
 use metadata::METADATA_SHARD;
-use remote_log::{CatalogGroup, Manifest, ManifestName, StoreError};
+use remote_log::{CatalogGroup, Manifest, ManifestName, PointStore, StoreError};
 
 use super::error::CustodyError;
 use super::stored_manifests::list;
