@@ -11,7 +11,7 @@ use client::{
 };
 use serde_json::json;
 
-use crate::backup_points;
+use crate::backup_points::{self, UNCHECKED};
 use crate::backup_secrets;
 use crate::backup_survey::BackupSurvey;
 use crate::command::{Connect, Output};
@@ -22,6 +22,8 @@ use crate::position;
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 const PURGE_TIMEOUT: Duration = Duration::from_secs(120);
 const INCOMPLETE: &str = "the backup is not complete";
+/// The restore points that `backup now` makes until compaction or retention spares one.
+const POINTS_MAX: usize = 3;
 const REPORT_INTERVAL: Duration = Duration::from_secs(10);
 
 #[derive(Debug, Subcommand)]
@@ -71,7 +73,7 @@ pub fn run(command: Command) -> Result<()> {
         Command::Now { topics, timeout, connect } => now(&connect, &topics, timeout),
         Command::Status { timeout, connect } => status(&connect, timeout),
         Command::List { connect } => {
-            let found = backup_points::fetch(&mut connect.client()?)?;
+            let found = backup_points::fetch(&mut connect.client()?, 0, &[])?;
             backup_points::print(found, connect.output == Output::Json)
         }
         Command::Purge { topic, all, connect } => purge(&connect, &topic, all),
@@ -215,23 +217,30 @@ fn now(connect: &Connect, selected: &[String], timeout: Duration) -> Result<()> 
     };
     // A partition without a leader prevents the restore point, and must not prevent other uploads.
     upload_all(&mut client)?;
-    let mut point = None;
-    until(deadline, INCOMPLETE, || {
-        on_steward(&mut client, |store, node| {
-            store.make_restore_point(node, selected.is_empty())?;
-            point = store.unchecked_points(node)?.points.into_iter().rfind(|it| it.is_requested);
-            Ok(())
-        })
-    })?;
-    // A transaction's markers follow the response to its commit. The first round waits until they
-    // are written, and the second uploads them.
-    upload_all(&mut client)?;
-    let losses = upload_all(&mut client)?;
-    until(deadline, INCOMPLETE, || write_catalogs(&mut client))?;
-    if !losses.is_empty() {
-        bail!("{INCOMPLETE}, although all other records are uploaded: {}", losses.join("\n"));
-    }
-    let time = position::show(point.map_or(began_ms, |it| it.time_ms));
+    let mut attempts = 0;
+    let point_ms = loop {
+        let point_ms = make_point(&mut client, deadline, selected.is_empty())?;
+        // A transaction's markers follow the response to its commit. The first round waits until they
+        // are written, the manifest shows where they end, and the second round uploads them.
+        upload_all(&mut client)?;
+        until(deadline, INCOMPLETE, || write_catalogs(&mut client))?;
+        let losses = upload_all(&mut client)?;
+        until(deadline, INCOMPLETE, || write_catalogs(&mut client))?;
+        if !losses.is_empty() {
+            bail!("{INCOMPLETE}, although all other records are uploaded: {}", losses.join("\n"));
+        }
+        attempts += 1;
+        match point_ms.and_then(|it| backup_points::loss_at(&mut client, it, selected)) {
+            None => break point_ms,
+            Some(lost) if attempts == POINTS_MAX => bail!(
+                "{INCOMPLETE}: the newest records are uploaded, but {POINTS_MAX} restore points in a \
+                 row lack earlier records of {lost}; compaction or retention may be faster than the \
+                 store, or see `millrace cluster health`"
+            ),
+            Some(_) => {}
+        }
+    };
+    let time = position::show(point_ms.unwrap_or(began_ms));
     let mut sentence = format!("backed up {} topic(s) as of {time}", topics.len());
     if !skipped.is_empty() {
         sentence += &format!("; {} have no backup, see `millrace backup status`", skipped.len());
@@ -243,9 +252,24 @@ fn now(connect: &Connect, selected: &[String], timeout: Duration) -> Result<()> 
     output::done(connect.output, &format!("{sentence}; {remark}"), &report)
 }
 
+/// Returns the point's time, unless the cluster's format version has no restore points.
+fn make_point(client: &mut Client, deadline: Instant, is_whole: bool) -> Result<Option<i64>> {
+    let mut time_ms = None;
+    until(deadline, INCOMPLETE, || {
+        on_steward(client, |store, node| {
+            store.make_restore_point(node, is_whole)?;
+            let points = store.list_backups(node, UNCHECKED, &[])?.points;
+            time_ms = points.iter().rfind(|it| it.point.is_requested).map(|it| it.point.time_ms);
+            Ok(())
+        })
+    })?;
+    Ok(time_ms)
+}
+
 fn purge(connect: &Connect, topic: &str, all: bool) -> Result<()> {
     let mut client = connect.client()?;
-    let deleted = backup_points::count_deleted(&mut client, topic)?;
+    let deleted = backup_points::fetch(&mut client, UNCHECKED, &[])?.deleted;
+    let deleted = deleted.iter().filter(|it| it.backup.topic == topic).count();
     let exists = BackupSurvey::new(&mut client)?.topics.contains_key(topic);
     let subject = match (deleted, exists) {
         (0, false) => bail!(
@@ -274,7 +298,8 @@ fn purge(connect: &Connect, topic: &str, all: bool) -> Result<()> {
     }
     let report =
         json!({"action": "purged", "topic": topic, "deleted_topics": deleted, "exists": exists});
-    output::done(connect.output, &format!("purged the backup of {subject}"), &report)
+    let rest = if exists { ", except where they share an object with present records" } else { "" };
+    output::done(connect.output, &format!("purged the backup of {subject}{rest}"), &report)
 }
 
 /// Has each leader of a topic purge its partitions. Returns what is pending.

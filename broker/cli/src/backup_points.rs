@@ -1,7 +1,7 @@
 //! Reads and prints the restore points and the deleted topics in the store.
 
 use anyhow::Result;
-use client::{Client, ClientError, RemoteStore, RestorePoint, RestorePoints};
+use client::{BackupListing, Client, ClientError, ListedDeletion, ListedPoint, RemoteStore};
 use serde_json::json;
 
 use crate::backup_secrets::ASKED_MAX;
@@ -11,25 +11,18 @@ use crate::position::show;
 /// The topics that a row of the table names for each reason.
 const SHOWN_MAX: usize = 5;
 
-/// The restore points, each checked against the uploads.
-pub(crate) fn fetch(client: &mut Client) -> Result<RestorePoints, ClientError> {
-    ask(client, |store, node| store.restore_points(node))
-}
+/// A time that no restore point has reached, so that none is compared with the uploads.
+pub(crate) const UNCHECKED: i64 = i64::MAX;
 
-/// The number of deleted topics of this name that the store still has.
-pub(crate) fn count_deleted(client: &mut Client, topic: &str) -> Result<usize, ClientError> {
-    let found = ask(client, |store, node| store.unchecked_points(node))?;
-    Ok(found.deleted.iter().filter(|it| it.topic == topic).count())
-}
-
-/// The response of the first node that can read the store.
-fn ask(
+/// The response of the first node that can read the store. See [`RemoteStore::list_backups`].
+pub(crate) fn fetch(
     client: &mut Client,
-    request: fn(&mut RemoteStore<'_>, i32) -> Result<RestorePoints, ClientError>,
-) -> Result<RestorePoints, ClientError> {
-    let mut outcome = Ok(RestorePoints::default());
+    since_ms: i64,
+    topics: &[String],
+) -> Result<BackupListing, ClientError> {
+    let mut outcome = Ok(BackupListing::default());
     for node in client.live_nodes()?.into_iter().take(ASKED_MAX) {
-        outcome = request(&mut RemoteStore::of(client), node.id);
+        outcome = RemoteStore::of(client).list_backups(node.id, since_ms, topics);
         if outcome.is_ok() {
             break;
         }
@@ -37,9 +30,21 @@ fn ask(
     outcome
 }
 
+/// What the point of `backup now` at this time has lost of `topics`, or of all if that is empty.
+pub(crate) fn loss_at(client: &mut Client, time_ms: i64, topics: &[String]) -> Option<String> {
+    let unchecked = |error: &ClientError| {
+        output::note(&format!("the restore point was not checked: {error}"));
+    };
+    let found = fetch(client, time_ms, topics).inspect_err(unchecked).ok()?;
+    let own = found.points.iter().find(|it| it.point.is_requested && it.point.time_ms == time_ms);
+    own.filter(|it| !it.lost_topics.is_empty()).map(|it| it.lost_topics.join(", "))
+}
+
 /// The time of the newest complete restore point, and a sentence about it.
 pub(crate) fn describe(client: &mut Client) -> (Option<String>, String) {
-    match fetch(client).map(|found| found.points.into_iter().rfind(|it| it.is_complete)) {
+    let found = fetch(client, 0, &[]);
+    match found.map(|found| found.points.into_iter().map(|it| it.point).rfind(|it| it.is_complete))
+    {
         Ok(Some(point)) => {
             let time = show(point.time_ms);
             (Some(time.clone()), format!("the newest complete restore point is {time}"))
@@ -50,7 +55,7 @@ pub(crate) fn describe(client: &mut Client) -> (Option<String>, String) {
 }
 
 /// The topics that keep a point from being complete.
-fn lacks(point: &RestorePoint) -> String {
+fn lacks(point: &ListedPoint) -> String {
     let (mut parts, mut more) = (Vec::new(), point.unnamed_topics);
     for (reason, topics) in
         [("lost", &point.lost_topics), ("not uploaded yet", &point.pending_topics)]
@@ -64,22 +69,23 @@ fn lacks(point: &RestorePoint) -> String {
 }
 
 /// Prints the report of `millrace backup list`.
-pub fn print(mut found: RestorePoints, as_json: bool) -> Result<()> {
-    found.deleted.sort_by_key(|it| it.deleted_ms);
+pub fn print(mut found: BackupListing, as_json: bool) -> Result<()> {
+    found.deleted.sort_by_key(|it| it.backup.deleted_ms);
     let (points, deleted) = (found.points.iter(), found.deleted.iter());
     if as_json {
         let points = points.map(|it| {
             json!({
-                "time": show(it.time_ms), "requested": it.is_requested, "complete": it.is_complete,
+                "time": show(it.point.time_ms), "requested": it.point.is_requested,
+                "complete": it.point.is_complete,
                 "pending_topics": it.pending_topics, "lost_topics": it.lost_topics,
                 "unnamed_topics": it.unnamed_topics,
             })
         });
-        let deleted = deleted.map(|it| {
+        let deleted = deleted.map(|ListedDeletion { backup: it, loss, .. }| {
             let kept_until = it.expiry_ms.map(show);
             json!({
                 "name": it.topic, "deleted": show(it.deleted_ms), "kept_until": kept_until,
-                "loss": it.loss,
+                "loss": loss,
             })
         });
         let (points, deleted) = (Vec::from_iter(points), Vec::from_iter(deleted));
@@ -91,9 +97,9 @@ pub fn print(mut found: RestorePoints, as_json: bool) -> Result<()> {
         ])?;
     } else {
         let rows = points.map(|it| {
-            let origin = if it.is_requested { "backup now" } else { "cluster" };
-            let records = if it.is_complete { "complete" } else { "incomplete" };
-            vec![show(it.time_ms), origin.to_owned(), records.to_owned(), lacks(it)]
+            let origin = if it.point.is_requested { "backup now" } else { "cluster" };
+            let records = if it.point.is_complete { "complete" } else { "incomplete" };
+            vec![show(it.point.time_ms), origin.to_owned(), records.to_owned(), lacks(it)]
         });
         output::table(&["restore point", "made by", "records", "lacks"], rows)?;
     }
@@ -101,8 +107,8 @@ pub fn print(mut found: RestorePoints, as_json: bool) -> Result<()> {
         return Ok(());
     }
     output::lines([""])?;
-    let rows = deleted.map(|it| {
-        let loss = it.loss.clone().unwrap_or_else(|| "-".to_owned());
+    let rows = deleted.map(|ListedDeletion { backup: it, loss, .. }| {
+        let loss = loss.clone().unwrap_or_else(|| "-".to_owned());
         vec![it.topic.clone(), show(it.deleted_ms), it.expiry_ms.map_or("-".to_owned(), show), loss]
     });
     output::table(&["deleted topic", "deleted", "kept until", "loss"], rows)

@@ -47,7 +47,7 @@ pub(crate) struct PartitionGrace {
     pub horizon: Horizon,
     /// The least end of the remote segments that only restore points keep.
     pub first_retained_end: Option<i64>,
-    /// The log start offset at which an operator has requested a purge that is not finished.
+    /// The log start offset when an operator last asked for a purge that is not finished.
     purge_start: Option<i64>,
     /// When the last finished purge began.
     purged_at: Option<Instant>,
@@ -66,7 +66,7 @@ impl PartitionGrace {
     pub fn require_purge(&mut self, age_max: Duration, start: i64, now: Instant) -> bool {
         let is_done = self.purged_at.is_some_and(|at| now.saturating_duration_since(at) <= age_max);
         if !is_done {
-            self.purge_start.get_or_insert(start);
+            self.purge_start = Some(start);
         }
         is_done
     }
@@ -169,11 +169,11 @@ mod tests {
     }
 
     #[test]
-    fn a_purge_covers_only_what_was_deleted_before_its_request() {
+    fn a_purge_covers_only_what_was_deleted_before_its_last_request() {
         let (mut grace, at, ns) =
             (PartitionGrace::default(), Instant::from_nanos, Duration::from_nanos);
         assert!(!grace.require_purge(ns(0), 5, at(10)) && !grace.require_purge(ns(1), 9, at(11)));
-        assert_eq!(grace.effective().start_offset, 5);
+        assert_eq!(grace.effective().start_offset, 9);
         grace.purged(at(12));
         assert!(grace.require_purge(ns(3), 9, at(13)));
         assert_eq!(grace.effective(), Horizon::default());

@@ -82,8 +82,9 @@ pub use reading::{Isolation, ReadRecord, Reader, Start};
 pub use record::Codec;
 pub use recovery::Recovery;
 pub use remote_store::{
-    BackupMode, DeletedBackup, NodeBackups, PartitionBackup, RemoteStore, RestorePoint,
-    RestorePoints, StoredSecrets, TopicDeletion, UploadLoss,
+    BackupListing, BackupMode, DeletedBackup, ListedDeletion, ListedPoint, NodeBackups,
+    PartitionBackup, RemoteStore, RestorePoint, RestorePoints, StoredSecrets, TopicDeletion,
+    UploadLoss,
 };
 pub use scanner::{Scanned, ScannedRecord, Scanner};
 pub use security::Security;

@@ -9,13 +9,13 @@ use protocol::messages::incremental_alter_configs_request::{
 };
 use protocol::messages::{DescribeConfigsRequest, IncrementalAlterConfigsRequest};
 use protocol::store::{
-    BACKUP, CATALOG, CHECKED_WITHIN, CLEAN, CONFIRM, CREDENTIAL, DELETED, DELETION, FORCE,
-    KEY_FINGERPRINT, LIVE, OBJECT, OBJECTS_MAX, OPERATION, PARTITION, POINT, PURGE, RESOURCE_TYPE,
-    SECRETS, STEWARD, TOPIC, UNCHECKED, USERS, WHOLE, WITHIN,
+    BACKUP, CATALOG, CHECKED_SINCE, CHECKED_WITHIN, CLEAN, CONFIRM, CREDENTIAL, DELETED, DELETION,
+    FORCE, KEY_FINGERPRINT, LIVE, OBJECT, OBJECTS_MAX, OPERATION, PARTITION, POINT, PURGE,
+    RESOURCE_TYPE, SECRETS, STEWARD, TOPIC, USERS, WHOLE, WITHIN,
 };
 pub use protocol::store::{
-    BackupMode, DeletedBackup, PartitionBackup, RestorePoint, StoredSecrets, TopicDeletion,
-    UploadLoss,
+    BackupMode, DeletedBackup, ListedDeletion, ListedPoint, PartitionBackup, RestorePoint,
+    StoredSecrets, TopicDeletion, UploadLoss,
 };
 
 use crate::client::{Client, retry};
@@ -43,6 +43,16 @@ pub struct RestorePoints {
     pub points: Vec<RestorePoint>,
     /// The deleted topics that can still be restored.
     pub deleted: Vec<DeletedBackup>,
+}
+
+/// [`RestorePoints`] with what the store lacks of each point and deleted topic.
+#[derive(Clone, Debug, Default)]
+#[non_exhaustive]
+pub struct BackupListing {
+    /// Oldest first.
+    pub points: Vec<ListedPoint>,
+    /// The deleted topics that can still be restored.
+    pub deleted: Vec<ListedDeletion>,
 }
 
 /// The calls that manage a cluster's directory in its object store.
@@ -141,26 +151,31 @@ impl<'a> RemoteStore<'a> {
         perform(self.0.node(node)?, CATALOG, arguments.into_iter())
     }
 
-    /// Has a node read the restore points from the store, and compare them with a listing of all uploads.
+    /// Has a node read the restore points from the store.
     pub fn restore_points(&mut self, node: i32) -> Result<RestorePoints, ClientError> {
-        self.describe_points(node, None)
+        let BackupListing { points, deleted } = self.list_backups(node, 0, &[])?;
+        Ok(RestorePoints {
+            points: points.into_iter().map(|it| it.point).collect(),
+            deleted: deleted.into_iter().map(|it| it.backup).collect(),
+        })
     }
 
-    /// Like [`RemoteStore::restore_points`] without that listing, so no point need count as complete.
-    pub fn unchecked_points(&mut self, node: i32) -> Result<RestorePoints, ClientError> {
-        self.describe_points(node, Some(vec![StrBytes::from_static_str(UNCHECKED)]))
-    }
-
-    fn describe_points(
+    /// Has a node read the restore points, and compare those from `since_ms` on with a listing of the
+    /// uploads of `topics`, or of all if that is empty. The earlier points may count as incomplete.
+    pub fn list_backups(
         &mut self,
         node: i32,
-        keys: Option<Vec<StrBytes>>,
-    ) -> Result<RestorePoints, ClientError> {
-        let mut found = RestorePoints::default();
+        since_ms: i64,
+        topics: &[String],
+    ) -> Result<BackupListing, ClientError> {
+        let keys = topics.iter().map(|topic| format!("{TOPIC}{topic}"));
+        let keys = keys.chain([format!("{CHECKED_SINCE}{since_ms}")]);
+        let keys = Some(keys.map(StrBytes::from_string).collect());
+        let mut found = BackupListing::default();
         for (key, value) in self.describe(node, POINT, keys, "restore points")? {
             match key.as_str() {
-                POINT => found.points.extend(RestorePoint::parse(&value)),
-                DELETED => found.deleted.extend(DeletedBackup::parse(&value)),
+                POINT => found.points.extend(ListedPoint::parse(&value)),
+                DELETED => found.deleted.extend(ListedDeletion::parse(&value)),
                 _ => {}
             }
         }

@@ -52,13 +52,9 @@ pub const DELETED: &str = "deleted";
 pub const LIVE: &str = "live";
 /// An argument with a number of milliseconds.
 pub const WITHIN: &str = "within.ms";
-/// A key of the resource [`POINT`]: the uploads are not listed, and no point is reported as complete.
-pub const UNCHECKED: &str = "unchecked";
-/// A resource's name, and the key of each of its [`TopicDeletion`]s.
-pub const DELETION: &str = "deletion";
-/// The message of a successful DeleteTopics result that has not waited for the topic's last uploads.
-/// Any other message of such a result describes a loss.
-pub const STILL_UPLOADING: &str = "its last records are still being uploaded";
+/// Precedes a time in a key of the resource [`POINT`]. The points before the first of that time or later
+/// are not compared with the uploads, and count as incomplete. [`TOPIC`] limits the comparison too.
+pub const CHECKED_SINCE: &str = "checked.since.ms=";
 /// A stored SCRAM credential as in RFC 5803, a blank and the user's name; it may repeat.
 pub const CREDENTIAL: &str = "credential";
 /// In a description: the fingerprint of the key with which the node encrypts secrets, if it has one.
@@ -72,7 +68,7 @@ pub const CHECKED_WITHIN: &str = "checked.within.ms=";
 pub const TOPIC: &str = "topic=";
 /// The most arguments of a request, and the most objects in a response.
 pub const OBJECTS_MAX: usize = 10_000;
-/// The most names in each list of a [`RestorePoint`], so that its text fits a string of any version.
+/// The most names in each list of a [`ListedPoint`], so that its text fits a string of any version.
 const NAMES_MAX: usize = 50;
 
 /// How a partition's records reach the object store.
@@ -174,7 +170,7 @@ impl fmt::Display for PartitionBackup {
 }
 
 /// A manifest of the cluster's topics and group offsets in the store.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct RestorePoint {
     /// Its time in milliseconds since the epoch.
     pub time_ms: i64,
@@ -182,62 +178,21 @@ pub struct RestorePoint {
     pub is_requested: bool,
     /// A restore of it gives exactly its records.
     pub is_complete: bool,
-    /// The topics whose uploads have yet to reach it.
-    pub pending_topics: Vec<String>,
-    /// The topics that no further upload can complete.
-    pub lost_topics: Vec<String>,
-    /// The number of further such topics, which the lists have no room for.
-    pub unnamed_topics: usize,
 }
 
 impl RestorePoint {
-    /// A point that is complete unless it lacks records of these topics.
-    pub fn lacking(
-        time_ms: i64,
-        is_requested: bool,
-        pending: BTreeSet<String>,
-        lost: BTreeSet<String>,
-    ) -> RestorePoint {
-        RestorePoint {
-            time_ms,
-            is_requested,
-            is_complete: pending.is_empty() && lost.is_empty(),
-            unnamed_topics: pending.len().saturating_sub(NAMES_MAX)
-                + lost.len().saturating_sub(NAMES_MAX),
-            pending_topics: pending.into_iter().take(NAMES_MAX).collect(),
-            lost_topics: lost.into_iter().take(NAMES_MAX).collect(),
-        }
-    }
-
     /// The inverse of `to_string`. Further fields are ignored.
     pub fn parse(text: &str) -> Option<RestorePoint> {
         let mut fields = text.split(' ');
         let time_ms = fields.next()?.parse().ok()?;
         let mut flag = || fields.next()?.parse::<bool>().ok();
-        let (is_requested, is_complete) = (flag()?, flag()?);
-        let value = |key: &str| fields.clone().find_map(|it| it.strip_prefix(key));
-        let names = |key: &str| -> Vec<String> {
-            value(key).unwrap_or_default().split_terminator(',').map(str::to_owned).collect()
-        };
-        Some(RestorePoint {
-            time_ms,
-            is_requested,
-            is_complete,
-            pending_topics: names("pending="),
-            lost_topics: names("lost="),
-            unnamed_topics: value("unnamed=").and_then(|it| it.parse().ok()).unwrap_or(0),
-        })
+        Some(RestorePoint { time_ms, is_requested: flag()?, is_complete: flag()? })
     }
 }
 
 impl fmt::Display for RestorePoint {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{} {} {}", self.time_ms, self.is_requested, self.is_complete)?;
-        if self.pending_topics.is_empty() && self.lost_topics.is_empty() {
-            return Ok(());
-        }
-        let (pending, lost) = (self.pending_topics.join(","), self.lost_topics.join(","));
-        write!(f, " pending={pending} lost={lost} unnamed={}", self.unnamed_topics)
+        write!(f, "{} {} {}", self.time_ms, self.is_requested, self.is_complete)
     }
 }
 
@@ -250,24 +205,104 @@ pub struct DeletedBackup {
     pub deleted_ms: i64,
     /// When its uploads will be deleted, if that is known.
     pub expiry_ms: Option<i64>,
-    /// What its deletion could not upload, as a sentence.
-    pub loss: Option<String>,
 }
 
 impl DeletedBackup {
     /// The inverse of `to_string`. Further fields are ignored.
     pub fn parse(text: &str) -> Option<DeletedBackup> {
-        let (text, loss) = split_loss(text);
         let mut fields = text.split(' ');
         let (topic, deleted_ms) = (fields.next()?.to_owned(), fields.next()?.parse().ok()?);
         let expiry_ms = Some(fields.next()?.parse::<i64>().ok()?).filter(|ms| *ms >= 0);
-        Some(DeletedBackup { topic, deleted_ms, expiry_ms, loss })
+        Some(DeletedBackup { topic, deleted_ms, expiry_ms })
     }
 }
 
 impl fmt::Display for DeletedBackup {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{} {} {}", self.topic, self.deleted_ms, self.expiry_ms.unwrap_or(-1))?;
+        write!(f, "{} {} {}", self.topic, self.deleted_ms, self.expiry_ms.unwrap_or(-1))
+    }
+}
+
+/// A restore point, with the topics that keep it from being complete.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct ListedPoint {
+    /// The point.
+    pub point: RestorePoint,
+    /// The topics whose uploads have yet to reach it.
+    pub pending_topics: Vec<String>,
+    /// The topics that no further upload can complete.
+    pub lost_topics: Vec<String>,
+    /// The number of further such topics, which the lists have no room for.
+    pub unnamed_topics: usize,
+}
+
+impl ListedPoint {
+    /// A point that is complete unless it lacks records of these topics.
+    pub fn lacking(
+        time_ms: i64,
+        is_requested: bool,
+        pending: BTreeSet<String>,
+        lost: BTreeSet<String>,
+    ) -> ListedPoint {
+        let is_complete = pending.is_empty() && lost.is_empty();
+        ListedPoint {
+            point: RestorePoint { time_ms, is_requested, is_complete },
+            unnamed_topics: pending.len().saturating_sub(NAMES_MAX)
+                + lost.len().saturating_sub(NAMES_MAX),
+            pending_topics: pending.into_iter().take(NAMES_MAX).collect(),
+            lost_topics: lost.into_iter().take(NAMES_MAX).collect(),
+        }
+    }
+
+    /// The inverse of `to_string`. Further fields are ignored.
+    pub fn parse(text: &str) -> Option<ListedPoint> {
+        let value = |key: &str| text.split(' ').find_map(|it| it.strip_prefix(key));
+        let names = |key: &str| -> Vec<String> {
+            value(key).unwrap_or_default().split_terminator(',').map(str::to_owned).collect()
+        };
+        Some(ListedPoint {
+            point: RestorePoint::parse(text)?,
+            pending_topics: names("pending="),
+            lost_topics: names("lost="),
+            unnamed_topics: value("unnamed=").and_then(|it| it.parse().ok()).unwrap_or(0),
+        })
+    }
+}
+
+impl fmt::Display for ListedPoint {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let (pending, lost) = (self.pending_topics.join(","), self.lost_topics.join(","));
+        write!(f, "{} pending={pending} lost={lost} unnamed={}", self.point, self.unnamed_topics)
+    }
+}
+
+/// A deleted topic in the store, with what that lacks of it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct ListedDeletion {
+    /// The topic.
+    pub backup: DeletedBackup,
+    /// What its deletion could not upload, as a sentence.
+    pub loss: Option<String>,
+}
+
+impl ListedDeletion {
+    /// Combines the two.
+    pub fn new(backup: DeletedBackup, loss: Option<String>) -> ListedDeletion {
+        ListedDeletion { backup, loss }
+    }
+
+    /// The inverse of `to_string`. Further fields are ignored.
+    pub fn parse(text: &str) -> Option<ListedDeletion> {
+        let (text, loss) = split_loss(text);
+        Some(ListedDeletion { backup: DeletedBackup::parse(text)?, loss })
+    }
+}
+
+impl fmt::Display for ListedDeletion {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}", self.backup)?;
         write_loss(f, self.loss.as_deref())
     }
 }
@@ -356,11 +391,10 @@ mod tests {
 
     #[test]
     fn restore_points_and_deleted_topics_keep_their_text() {
-        let point = RestorePoint { time_ms: 5, is_requested: true, ..RestorePoint::default() };
+        let point = RestorePoint { time_ms: 5, is_requested: true, is_complete: false };
         assert_eq!(point.to_string(), "5 true false");
         assert_eq!(RestorePoint::parse("5 true false later"), Some(point));
-        let deleted =
-            DeletedBackup { topic: "t".to_owned(), deleted_ms: 1, expiry_ms: Some(2), loss: None };
+        let deleted = DeletedBackup { topic: "t".to_owned(), deleted_ms: 1, expiry_ms: Some(2) };
         assert_eq!(deleted.to_string(), "t 1 2");
         assert_eq!(DeletedBackup::parse("t 1 2 later"), Some(deleted));
     }
@@ -368,20 +402,20 @@ mod tests {
     #[test]
     fn an_incomplete_point_names_a_bounded_number_of_topics() {
         let point =
-            RestorePoint::lacking(5, false, BTreeSet::new(), ["a", "b"].map(String::from).into());
+            ListedPoint::lacking(5, false, BTreeSet::new(), ["a", "b"].map(String::from).into());
         assert_eq!(point.to_string(), "5 false false pending= lost=a,b unnamed=0");
         let longest = || (0..60).map(|it| format!("{it:0249}")).collect();
-        let long = RestorePoint::lacking(5, false, longest(), longest());
+        let long = ListedPoint::lacking(5, false, longest(), longest());
         assert!(long.unnamed_topics == 20 && long.to_string().len() < i16::MAX as usize);
         for point in [point, long] {
-            assert_eq!(RestorePoint::parse(&point.to_string()), Some(point));
+            assert_eq!(ListedPoint::parse(&point.to_string()), Some(point));
         }
     }
 
     #[test]
     fn losses_keep_their_text() {
         let text = "t 1 2 loss=5 offset(s) were not uploaded";
-        assert_eq!(DeletedBackup::parse(text).unwrap().to_string(), text);
+        assert_eq!(ListedDeletion::parse(text).unwrap().to_string(), text);
         let text = "t 00000000-0000-0000-0000-000000000001 loss=a b";
         assert_eq!(TopicDeletion::parse(text).unwrap().to_string(), text);
         let text = "t 1 tiered 2 9 9 -1 3 8 5";

@@ -25,6 +25,8 @@ pub enum Source {
 pub struct Holdings {
     dir: String,
     sources: BTreeMap<Source, Uploads>,
+    /// The remote segments that lack only their index. Most are interrupted uploads.
+    unindexed: Vec<SegmentName>,
     /// The greatest end of any upload.
     end: i64,
 }
@@ -59,8 +61,8 @@ impl Objects {
         self.lost = lost.reduce(|one, other| one.start.min(other.start)..one.end.max(other.end));
     }
 
-    fn is_complete(&self) -> bool {
-        self.has_index && self.parts == u64::from(self.last_part) + 1
+    fn has_all_parts(&self) -> bool {
+        self.parts == u64::from(self.last_part) + 1
     }
 }
 
@@ -84,7 +86,13 @@ impl Holdings {
                 found.entry((source, segment)).or_default().add(object);
             }
         }
-        for ((source, name), objects) in found.into_iter().filter(|(_, it)| it.is_complete()) {
+        for ((source, name), objects) in found.into_iter().filter(|(_, it)| it.has_all_parts()) {
+            if !objects.has_index {
+                holdings
+                    .unindexed
+                    .extend((source == Source::Tier && objects.lost.is_none()).then_some(name));
+                continue;
+            }
             let uploads = holdings.sources.entry(source).or_default();
             let lost = objects.lost.unwrap_or(name.end_offset..name.end_offset);
             uploads.segments.push(name);
@@ -93,6 +101,15 @@ impl Holdings {
         }
         holdings.sources.values_mut().for_each(Uploads::merge_ranges);
         holdings
+    }
+
+    /// Counts remote segments without an index for the offsets that a leader has `reported` as uploaded.
+    /// Those uploads were finished, and a restore rebuilds the index.
+    pub(crate) fn accept_unindexed(&mut self, reported: Range<i64>) {
+        let finished = self.unindexed.iter().filter(|it| it.end_offset <= reported.end);
+        let tier = self.sources.entry(Source::Tier).or_default();
+        tier.ranges.extend(finished.map(|it| it.base_offset.max(reported.start)..it.end_offset));
+        tier.merge_ranges();
     }
 
     /// The source that has `offsets` as they were when the partition ended there. Of several

@@ -33,7 +33,7 @@ pub use layout::{Layout, TopicId};
 pub use manifest::{DeletedTopic, Manifest, ManifestPartition};
 pub use manifest_name::{ManifestListing, ManifestName};
 pub use outcomes::Outcomes;
-pub use points::{CheckedPoint, PointStore, check_points};
+pub use points::{CheckedPoint, PointStore, check_points, check_topics};
 pub use rebuild::{IndexRebuild, Part, part_numbers};
 pub use segment::{RemoteSegment, SegmentName};
 pub use state::{RemoteChange, RemoteLog, RemoteUpdate};

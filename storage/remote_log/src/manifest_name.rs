@@ -115,13 +115,14 @@ impl ManifestListing {
             age_ms < AGE_MS_MIN
                 || age_ms < AGE_MS_MAX.max(grace_ms)
                     && name.time_ms >> shift != next.time_ms >> shift
-                || name.is_requested && Some(name) > expired_request
         };
-        self.names
-            .windows(2)
-            .filter(|pair| !stays(&pair[0], &pair[1]))
-            .map(|pair| pair[0])
-            .collect()
+        // The successor of a requested manifest shows where the markers of its open transactions end.
+        let is_requested = |it: &ManifestName| it.is_requested && Some(it) > expired_request;
+        let is_pinned =
+            |nth: usize| self.names[nth.saturating_sub(1)..=nth].iter().any(is_requested);
+        let pairs = self.names.windows(2).enumerate();
+        let obsolete = pairs.filter(|(nth, pair)| !is_pinned(*nth) && !stays(&pair[0], &pair[1]));
+        obsolete.map(|(_, pair)| pair[0]).collect()
     }
 }
 
@@ -151,7 +152,11 @@ mod tests {
         }
         let obsolete = listing.obsolete(day_ms + AGE_MS_MAX, 0);
         let left = listing.names.iter().filter(|it| !obsolete.contains(it)).map(|it| it.time_ms);
-        assert_eq!(Vec::from_iter(left), [10_000, day_ms], "the requested and the newest");
+        assert_eq!(
+            Vec::from_iter(left),
+            [10_000, 15_000, day_ms],
+            "the requested, its successor and the newest"
+        );
     }
 
     #[test]

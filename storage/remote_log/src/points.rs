@@ -32,6 +32,11 @@ pub trait PointStore {
         name: ManifestName,
     ) -> impl Future<Output = Result<Option<Arc<Manifest>>, Self::Error>>;
 
+    /// Lets other tasks run during a long computation.
+    fn pause(&self) -> impl Future<Output = ()> {
+        async {}
+    }
+
     /// Lists a partition's directory for [`Holdings::parse`].
     fn holdings(&self, dir: String) -> impl Future<Output = Result<Holdings, Self::Error>>;
 
@@ -72,8 +77,8 @@ struct Need {
 /// What the points need of one partition. They are added from the newest to the oldest.
 struct Needs {
     topic: String,
-    /// The last stable offset and the end offset in later manifests. The ends descend.
-    later: Vec<(i64, i64)>,
+    /// The sequence, last stable offset and end offset of later manifests. The ends descend.
+    later: Vec<(u64, i64, i64)>,
     /// Each with the positions of its points.
     ranges: Vec<(Need, Range<usize>)>,
 }
@@ -84,22 +89,23 @@ impl Needs {
     }
 
     /// Whether the log was cut back after `then`, so that other records have taken its offsets.
-    fn was_cut_back(&self, then: &ManifestPartition) -> bool {
-        self.later.last().is_some_and(|(_, end)| *end < then.end_offset)
+    /// A manifest of the same sequence was written at the same time, and may have older reports.
+    fn was_cut_back(&self, sequence: u64, then: &ManifestPartition) -> bool {
+        let next = self.later.iter().rfind(|(later, ..)| *later > sequence);
+        next.is_some_and(|(.., end)| *end < then.end_offset)
     }
 
     /// Returns false if no store can have the point's records.
-    fn add(&mut self, point: usize, is_requested: bool, then: &ManifestPartition) -> bool {
+    fn add(&mut self, point: usize, sequence: u64, then: &ManifestPartition) -> bool {
         let offsets = then.start_offset..then.end_offset;
-        if !then.is_confirmed || offsets.is_empty() || self.was_cut_back(then) {
+        if !then.is_confirmed || offsets.is_empty() || self.was_cut_back(sequence, then) {
             return then.is_confirmed && offsets.is_empty();
         }
-        // `backup now` uploads the markers itself, often before another manifest shows them.
-        let markers_end = match is_requested || then.stable_offset >= offsets.end {
+        let markers_end = match then.stable_offset >= offsets.end {
             true => offsets.end,
             false => {
-                let decided = self.later.iter().rfind(|(stable, _)| *stable >= offsets.end);
-                decided.map_or(i64::MAX, |(_, end)| *end)
+                let decided = self.later.iter().rfind(|(_, stable, _)| *stable >= offsets.end);
+                decided.map_or(i64::MAX, |(.., end)| *end)
             }
         };
         let need = Need { offsets, markers_end };
@@ -110,10 +116,11 @@ impl Needs {
         true
     }
 
-    fn note_later(&mut self, then: &ManifestPartition) {
-        let offsets = (then.stable_offset, then.end_offset);
-        if then.is_confirmed && !self.was_cut_back(then) && self.later.last() != Some(&offsets) {
-            self.later.push(offsets);
+    fn note_later(&mut self, sequence: u64, then: &ManifestPartition) {
+        let (stable, end) = (then.stable_offset, then.end_offset);
+        let is_known = self.later.last().is_some_and(|it| (it.1, it.2) == (stable, end));
+        if then.is_confirmed && !is_known && !self.was_cut_back(sequence, then) {
+            self.later.push((sequence, stable, end));
         }
     }
 }
@@ -124,12 +131,33 @@ pub async fn check_points<S: PointStore>(
     layout: Layout<'_>,
     names: &[ManifestName],
 ) -> Result<Vec<CheckedPoint>, S::Error> {
+    check_topics(store, layout, names, &BTreeSet::new()).await
+}
+
+/// Like [`check_points`], but only `topics` count, unless that is empty.
+pub async fn check_topics<S: PointStore>(
+    store: &S,
+    layout: Layout<'_>,
+    names: &[ManifestName],
+    topics: &BTreeSet<String>,
+) -> Result<Vec<CheckedPoint>, S::Error> {
     let reads = names.iter().rev().map(|&name| async move { (name, store.manifest(name).await) });
     let mut manifests = stream::iter(reads).buffered(MANIFESTS_MAX);
-    let (mut points, mut needs, mut newest) = (Vec::new(), BTreeMap::new(), None);
+    let (mut points, mut needs, mut newest) = (Vec::new(), BTreeMap::<_, Needs>::new(), None);
     while let Some((name, manifest)) = manifests.next().await {
         let Some(manifest) = manifest? else { continue };
-        let lost = add_needs(&mut needs, points.len(), name.is_requested, &manifest);
+        let (mut lost, all) = (BTreeSet::new(), manifest.catalog.topics.iter());
+        for topic in all.filter(|it| topics.is_empty() || topics.contains(&it.name)) {
+            for (index, then) in manifest.partitions.get(&topic.id).into_iter().flatten() {
+                let own =
+                    needs.entry((topic.id, *index)).or_insert_with(|| Needs::new(&topic.name));
+                if then.is_uploaded && !own.add(points.len(), name.sequence, then) {
+                    lost.insert(topic.name.clone());
+                }
+                own.note_later(name.sequence, then);
+            }
+            store.pause().await;
+        }
         points.push(CheckedPoint { name, pending: BTreeSet::new(), lost });
         newest.get_or_insert(manifest);
     }
@@ -154,27 +182,6 @@ pub async fn check_points<S: PointStore>(
     Ok(points)
 }
 
-/// Adds what the point at this position needs. Returns the topics that are lost in any store.
-fn add_needs(
-    needs: &mut BTreeMap<(TopicId, i32), Needs>,
-    point: usize,
-    is_requested: bool,
-    manifest: &Manifest,
-) -> BTreeSet<String> {
-    let mut lost = BTreeSet::new();
-    for topic in &manifest.catalog.topics {
-        for (index, then) in manifest.partitions.get(&topic.id).into_iter().flatten() {
-            let new = || Needs::new(&topic.name);
-            let needs = needs.entry((topic.id, *index)).or_insert_with(new);
-            if then.is_uploaded && !needs.add(point, is_requested, then) {
-                lost.insert(topic.name.clone());
-            }
-            needs.note_later(then);
-        }
-    }
-    lost
-}
-
 /// The points that lack records of a partition, and whether further uploads can give them those.
 async fn shortfalls<S: PointStore>(
     store: &S,
@@ -189,6 +196,9 @@ async fn shortfalls<S: PointStore>(
         Some(_) => store.holdings(layout.partition(topic, index)).await?,
         None => Holdings::default(),
     };
+    if let Some(now) = now {
+        holdings.accept_unindexed(now.start_offset..now.uploaded_end);
+    }
     let uploading = now.filter(|it| it.is_uploaded && !newest.deleted.contains_key(&topic));
     let mut shortfalls = Vec::new();
     for (Need { offsets, markers_end }, points) in &needs.ranges {

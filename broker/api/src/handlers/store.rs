@@ -15,10 +15,11 @@ use protocol::messages::incremental_alter_configs_request::AlterConfigsResource;
 use protocol::messages::incremental_alter_configs_response::AlterConfigsResourceResponse;
 use protocol::messages::{DescribeConfigsResponse, IncrementalAlterConfigsResponse};
 use protocol::store::{
-    BACKUP, BackupMode, CATALOG, CHECKED_WITHIN, CLEAN, CONFIRM, CREDENTIAL, DELETED, DELETION,
-    DeletedBackup, FORCE, KEY_FINGERPRINT, LIVE, OBJECT, OBJECTS_MAX, OPERATION, PARTITION, POINT,
-    PURGE, PartitionBackup, RESOURCE_TYPE, RestorePoint, SECRETS, STEWARD, StoredSecrets, TOPIC,
-    TopicDeletion, UNCHECKED, USERS, UploadLoss, WHOLE, WITHIN,
+    BACKUP, BackupMode, CATALOG, CHECKED_SINCE, CHECKED_WITHIN, CLEAN, CONFIRM, CREDENTIAL,
+    DELETED, DELETION, DeletedBackup, FORCE, KEY_FINGERPRINT, LIVE, ListedDeletion, ListedPoint,
+    OBJECT, OBJECTS_MAX, OPERATION, PARTITION, POINT, PURGE, PartitionBackup, RESOURCE_TYPE,
+    RestorePoint, SECRETS, STEWARD, StoredSecrets, TOPIC, TopicDeletion, USERS, UploadLoss, WHOLE,
+    WITHIN,
 };
 use protocol::{ErrorCode, Uuid};
 use security::Operation;
@@ -88,9 +89,11 @@ async fn entries(
     match requested.resource_name.as_str() {
         BACKUP => Ok(backups(catalog, audit_request(requested)?).await),
         POINT => {
-            let mut keys = requested.configuration_keys.iter().flatten();
-            let is_checked = !keys.any(|key| key.as_str() == UNCHECKED);
-            Ok(points(restore_points(catalog, is_checked).await?))
+            let since_ms =
+                key_values(requested, CHECKED_SINCE).next().map_or(Ok(0), str::parse::<i64>);
+            let since_ms = since_ms.map_err(|_| invalid("A time is a number of milliseconds."))?;
+            let topics = key_values(requested, TOPIC).map(str::to_owned).collect();
+            Ok(points(restore_points(catalog, since_ms, topics).await?))
         }
         SECRETS => {
             let stored = stored_secrets(catalog).await.map(|state| match state {
@@ -121,32 +124,39 @@ fn deletions(image: &Image) -> Vec<(&'static str, String)> {
 }
 
 fn points(stored: StoredPoints) -> Vec<(&'static str, String)> {
-    let unchecked = stored.unchecked.iter().map(|it| RestorePoint {
-        time_ms: it.time_ms,
-        is_requested: it.is_requested,
-        ..RestorePoint::default()
+    let unchecked = stored.unchecked.iter().map(|it| {
+        RestorePoint { time_ms: it.time_ms, is_requested: it.is_requested, is_complete: false }
+            .to_string()
     });
-    let checked = (stored.checked.into_iter()).map(|it| {
-        RestorePoint::lacking(it.name.time_ms, it.name.is_requested, it.pending, it.lost)
+    let checked = stored.checked.into_iter().map(|it| {
+        ListedPoint::lacking(it.name.time_ms, it.name.is_requested, it.pending, it.lost).to_string()
     });
     let all = Vec::from_iter(unchecked.chain(checked));
-    let points = all.iter().rev().take(OBJECTS_MAX).rev().map(|it| (POINT, it.to_string()));
+    let points = all.into_iter().rev().take(OBJECTS_MAX).rev().map(|text| (POINT, text));
     let deleted = stored.deleted.into_iter().map(|(topic, deleted_ms, loss)| {
         let expiry_ms = deleted_ms.checked_add(stored.retention_ms);
-        (DELETED, DeletedBackup { topic, deleted_ms, expiry_ms, loss }.to_string())
+        (
+            DELETED,
+            ListedDeletion::new(DeletedBackup { topic, deleted_ms, expiry_ms }, loss).to_string(),
+        )
     });
     points.chain(deleted).collect()
 }
 
+/// What follows `prefix` in the requested keys.
+fn key_values<'a>(
+    requested: &'a DescribeConfigsResource,
+    prefix: &'static str,
+) -> impl Iterator<Item = &'a str> {
+    let keys = requested.configuration_keys.iter().flatten();
+    keys.filter_map(move |key| key.as_str().strip_prefix(prefix))
+}
+
 fn audit_request(requested: &DescribeConfigsResource) -> Outcome<Option<AuditRequest>> {
-    let values = |prefix: &'static str| {
-        let keys = requested.configuration_keys.iter().flatten();
-        keys.filter_map(move |key| key.as_str().strip_prefix(prefix))
-    };
-    let Some(text) = values(CHECKED_WITHIN).next() else { return Ok(None) };
+    let Some(text) = key_values(requested, CHECKED_WITHIN).next() else { return Ok(None) };
     let age_ms =
         text.parse().map_err(|_| invalid("The age of a check is a number of milliseconds."))?;
-    let topics = values(TOPIC).map(str::to_owned).collect();
+    let topics = key_values(requested, TOPIC).map(str::to_owned).collect();
     Ok(Some(AuditRequest { age_max: Duration::from_millis(age_ms), topics }))
 }
 

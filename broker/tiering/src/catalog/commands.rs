@@ -7,7 +7,7 @@ use std::time::Duration;
 use context::Sharded;
 use futures_util::future::join_all;
 use metadata::METADATA_SHARD;
-use remote_log::{CheckedPoint, ManifestName, StoreError, check_points};
+use remote_log::{CheckedPoint, ManifestName, StoreError, check_topics};
 use runtime::time::timeout;
 
 use super::error::CustodyError;
@@ -47,38 +47,45 @@ pub async fn write_catalogs(
 /// What the manifests in the store offer to a restore.
 #[derive(Debug, Default)]
 pub struct StoredPoints {
-    /// The points, oldest first, if they were compared with the uploads.
-    pub checked: Vec<CheckedPoint>,
-    /// Their names otherwise.
+    /// The points that were not compared with the uploads, oldest first.
     pub unchecked: Vec<ManifestName>,
+    /// The later ones.
+    pub checked: Vec<CheckedPoint>,
     /// The name of each deleted topic that has uploads, the time of its deletion, and what that lost.
     pub deleted: Vec<(String, i64, Option<String>)>,
     /// How long those uploads stay.
     pub retention_ms: i64,
 }
 
-/// Reads the restore points from the store. To get them checked, it lists every uploaded partition.
+/// Reads the restore points from the store. Those from `since_ms` on are compared with a listing of
+/// `topics`, or of all if that is empty.
 ///
 /// # Errors
 /// [`CustodyError`]; a retry is safe.
 pub async fn restore_points(
     shard: &Rc<CatalogWriter>,
-    is_checked: bool,
+    since_ms: i64,
+    topics: BTreeSet<String>,
 ) -> Result<StoredPoints, CustodyError> {
     let read = move |there: Rc<CatalogWriter>| async move {
         if there.writer.latest().remote_directory.is_none() {
             return Ok(StoredPoints::default());
         }
-        let (bucket, topics) = (there.bucket().ok_or(CustodyError::Unused)?, &there.topics);
+        let (selected, bucket) = (topics, there.bucket().ok_or(CustodyError::Unused)?);
+        let topics = &there.topics;
         let newest = timeout(READ_TIMEOUT, topics.manifests.newest(&bucket)).await;
         let newest = newest.map_err(|_| StoreError::Failed("a read timed out".to_owned()))??;
         let deleted = topics.restorable(&bucket).await?.into_values();
         let losses = super::contents::deletion_losses(&there.writer.latest());
         let names = newest.listing.names();
-        let (checked, unchecked) = match is_checked {
-            true => (check_points(&bucket, bucket.layout(), names).await?, Vec::new()),
-            false => (Vec::new(), names.to_vec()),
-        };
+        let (unchecked, names) =
+            names.split_at(names.iter().take_while(|it| it.time_ms < since_ms).count());
+        let (unchecked, mut checked) = (unchecked.to_vec(), Vec::new());
+        if !names.is_empty() {
+            // A check takes memory for each partition of each point.
+            let _lock = there.one_check.acquire(1).await;
+            checked = check_topics(&bucket, bucket.layout(), names, &selected).await?;
+        }
         Ok(StoredPoints {
             checked,
             unchecked,

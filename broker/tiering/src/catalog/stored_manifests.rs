@@ -12,7 +12,7 @@ use remote_log::{
     BackupNote, CorruptObject, GroupCatalog, Holdings, Manifest, ManifestListing, ManifestName,
     OffsetCatalog, PointStore, SegmentName, StoreError, decode_object,
 };
-use runtime::task::compute;
+use runtime::task::{compute, yield_if_needed};
 use runtime::time::Instant;
 
 use crate::bucket::Bucket;
@@ -77,6 +77,10 @@ impl PointStore for Bucket {
         let check = |bytes: Bytes| decode_object::<()>(&bytes).is_ok().then_some(bytes);
         let bytes = self.read_valid(&name.key(self.layout()), None, check).await?;
         Ok(compute(move || decode_object::<Manifest>(&bytes?).ok().map(Arc::new)).await)
+    }
+
+    async fn pause(&self) {
+        yield_if_needed().await;
     }
 
     async fn holdings(&self, dir: String) -> Result<Holdings, StoreError> {

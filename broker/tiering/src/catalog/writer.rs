@@ -70,6 +70,7 @@ pub struct CatalogWriter {
     /// The digest of each object that this shard wrote last, and when it did.
     written: RefCell<BTreeMap<String, (Digest, Instant)>>,
     one_round: Semaphore,
+    pub(super) one_check: Semaphore,
     /// The confirmations of the store at the last round. Each may have cost the objects.
     confirmations: Cell<u64>,
     is_reported_as_storeless: Cell<bool>,
@@ -127,6 +128,7 @@ impl CatalogWriter {
             collector: collector.clone(),
             written: RefCell::default(),
             one_round: Semaphore::new(1),
+            one_check: Semaphore::new(1),
             confirmations: Cell::new(0),
             is_reported_as_storeless: Cell::new(false),
             custody: Custody::new(checkpointer, store, &steward, &topics, other),

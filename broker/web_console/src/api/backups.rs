@@ -80,19 +80,19 @@ pub fn points(call: &Call<'_>) -> Result<Value> {
     let online = Nodes::find(call, &mut client)?.all.into_iter().filter(|(_, online)| *online);
     let mut found = Err(ApiError::Unavailable("no node is online".to_owned()));
     for (node, _) in online.take(ASKED_MAX) {
-        found = RemoteStore::of(&mut client).restore_points(node).map_err(ApiError::from);
+        found = RemoteStore::of(&mut client).list_backups(node, 0, &[]).map_err(ApiError::from);
         if found.is_ok() {
             break;
         }
     }
     let mut found = found?;
-    found.deleted.retain(|it| call.allows(Operation::Describe, Resource::topic(&it.topic)));
-    found.deleted.sort_by_key(|it| it.deleted_ms);
+    found.deleted.retain(|it| call.allows(Operation::Describe, Resource::topic(&it.backup.topic)));
+    found.deleted.sort_by_key(|it| it.backup.deleted_ms);
     let points = found.points.iter().rev().map(|it| {
         json!({
-            "time": it.time_ms,
-            "requested": it.is_requested,
-            "complete": it.is_complete,
+            "time": it.point.time_ms,
+            "requested": it.point.is_requested,
+            "complete": it.point.is_complete,
             "pendingTopics": it.pending_topics,
             "lostTopics": it.lost_topics,
             "unnamedTopics": it.unnamed_topics,
@@ -100,9 +100,9 @@ pub fn points(call: &Call<'_>) -> Result<Value> {
     });
     let deleted = found.deleted.iter().rev().map(|it| {
         json!({
-            "name": it.topic,
-            "time": it.deleted_ms,
-            "keptUntil": it.expiry_ms,
+            "name": it.backup.topic,
+            "time": it.backup.deleted_ms,
+            "keptUntil": it.backup.expiry_ms,
             "loss": it.loss,
         })
     });

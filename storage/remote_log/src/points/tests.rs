@@ -146,6 +146,15 @@ fn interrupted_damaged_and_marked_uploads_do_not_count() {
 }
 
 #[test]
+fn a_remote_segment_needs_no_index_once_its_upload_is_reported() {
+    let mut store = Store::with_points(&[(0, 10), (4, 10)]);
+    store.upload(None, 0..10, 0);
+    store.objects.retain(|(key, _)| !key.ends_with("index"));
+    store.manifests[1].partitions.get_mut(&TOPIC).unwrap().get_mut(&0).unwrap().uploaded_end = 10;
+    assert_eq!(store.verdicts(), "lost complete");
+}
+
+#[test]
 fn a_silent_leader_and_a_log_that_was_cut_back_leave_no_complete_point() {
     let mut store = Store::with_points(&[(0, 4), (0, 8), (0, 6), (0, 6), (0, 10)]);
     store.upload(None, 0..10, 0);

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use client::{DeletedBackup, RestorePoint, RestorePoints};
+use client::{BackupListing, DeletedBackup, ListedDeletion, ListedPoint};
 use importer::{ImportError, Source, listed};
 use remote_archive::Archive;
 use remote_store::{SideStore, StoreOptions};
@@ -163,16 +163,15 @@ fn store_and_key(args: &RestoreArgs) -> Result<(StoreOptions, Option<SealKey>), 
 }
 
 fn list(archive: &Archive, as_json: bool) -> Result<(), Box<dyn Error>> {
-    let mut found = RestorePoints::default();
+    let mut found = BackupListing::default();
     found.points.extend(archive.manifests.points()?.into_iter().map(|it| {
-        RestorePoint::lacking(it.name.time_ms, it.name.is_requested, it.pending, it.lost)
+        ListedPoint::lacking(it.name.time_ms, it.name.is_requested, it.pending, it.lost)
     }));
     let losses = archive.deletion_losses()?;
-    found.deleted.extend(deleted_topics(archive).map(|it| DeletedBackup {
-        topic: it.topic.name.clone(),
-        deleted_ms: it.deleted_ms,
-        expiry_ms: None,
-        loss: losses.get(&it.topic.id).cloned(),
+    found.deleted.extend(deleted_topics(archive).map(|it| {
+        let (topic, deleted_ms) = (it.topic.name.clone(), it.deleted_ms);
+        let backup = DeletedBackup { topic, deleted_ms, expiry_ms: None };
+        ListedDeletion::new(backup, losses.get(&it.topic.id).cloned())
     }));
     Ok(cli::print_restore_points(found, as_json)?)
 }
