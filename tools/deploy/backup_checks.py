@@ -10,7 +10,7 @@ from host import WORK, eventually, expect, expect_mention, expect_records, run
 from lost_site import SECOND_SITE
 from procedures import expect_no_warning, expect_sample, follow, rejection
 from remote_hosts import RemoteHost
-from secured_cluster import SecuredCluster, Site
+from secured_cluster import SecuredCluster, Site, new_store
 from trading import (
     DAILY_BACKUP,
     Topic,
@@ -40,7 +40,8 @@ def objects_with(site: Site, value: str) -> list[Path]:
 
 
 def check_backup(page: Runbook, network: Network) -> Iterator[str]:
-    site = new_site(network, settings=backup_settings())
+    key = page.take("Secrets").replace("<64 hexadecimal digits>", run("openssl", "rand", "-hex", "32").strip())
+    site = new_site(network, settings=[*new_store(), key])
     orders, positions = Topic(site, "orders", 1), Topic(site, "positions", 1, "--config cleanup.policy=compact")
     scratch = Topic(site, "scratch", 1, "--config millrace.backup.interval.ms=-1")
     traffic = start_traffic(site, "payments")
@@ -98,7 +99,7 @@ def unreadable_records(page: Runbook, site: Site) -> Iterator[str]:
     yield "unreadable records fail backup now and health, until the printed command has deleted them"
 
 
-def whole_site(page: Runbook, network: Network) -> Iterator[str]:
+def whole_site(_page: Runbook, network: Network) -> Iterator[str]:
     old = new_site(network, settings=[*backup_settings(), DAILY_BACKUP, "min.insync.replicas=3"])
     orders, traffic = Topic(old, "orders", 2), start_traffic(old, "payments")
     create_settings(old)
@@ -113,9 +114,9 @@ def whole_site(page: Runbook, network: Network) -> Iterator[str]:
 
     old.type(f"millrace cluster init {' '.join(SECOND_SITE)} --dir site2 --from {old.folder}")
     new = SecuredCluster([RemoteHost(network, name) for name in SECOND_SITE], Path("site2"))
-    new.type("scp -r site2/admin root@host-x:")
-    options = "--server-config /etc/millrace/server.properties --command-config client.properties -b host-x:9092"
-    expect_no_warning(new[1].type(f"cd admin; {page.take('Where to run a restore')} {options}"))
+    new.type("scp -r site2/admin/client.properties root@host-x:")
+    options = "--server-config /etc/millrace/server.properties --command-config client.properties"
+    expect_no_warning(new[1].type(f"millrace restore {options} --bootstrap host-x:9092"))
     orders.check(new)
     expect_records(orders.consume_in_group(new), unread)
     expect(new.ask("millrace topic describe orders")["configs"], configs)

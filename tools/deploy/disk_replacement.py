@@ -120,8 +120,7 @@ def single_replica(page: Runbook, cluster: Cluster) -> Iterator[str]:
     yield "a partition without another replica gets all its records back from a replaced drive"
 
     old = replace_drive()
-    # This node was not made by `cluster init`, so its file is the only copy.
-    node.type(restore.replace("millrace-cluster/hosts/host-a", "/etc/millrace"))
+    type_command(restore)
     type_command("\n".join(discard))
     orders.check(suffix=".restored")
     end = len(orders.records)

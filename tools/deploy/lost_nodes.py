@@ -111,14 +111,14 @@ def lost_majority(page: Runbook, network: Network) -> Iterator[str]:
     traffic = start_traffic(site, "payments", LOSSLESS)
     create_settings(site)
     before = settings(site)
-    recover = "millrace cluster recover --lost-nodes 2,3 --data-dir /var/lib/millrace --allow-data-loss"
-    expect_failure("is alive", lambda: site[1].type(recover))
+    recover = "millrace cluster recover --lost-nodes 2,3 --data-dir /var/lib/millrace"
+    expect_failure("is alive", lambda: site[1].type(f"{recover} --allow-data-loss"))
     scratch.write(site, "first")
     orders.write(site, "last")
     site.cut_power(2, 3)
     await_symptom(site, "no majority of the metadata voters responds")
-    follow(site, page, "A lost majority", "--dry-run")
-    follow(site, page, "A lost majority", "--allow-data-loss")
+    site[1].type(f"{recover} --dry-run")
+    follow(site, page, "A lost majority")
     await_symptom(site, "orders needs 3", "scratch needs 3")
     expect(voters(site), [1])
     orders.check(site)
