@@ -55,6 +55,11 @@ pub const WITHIN: &str = "within.ms";
 /// Precedes a time in a key of the resource [`POINT`]. The points before the first of that time or later
 /// are not compared with the uploads, and count as incomplete. [`TOPIC`] limits the comparison too.
 pub const CHECKED_SINCE: &str = "checked.since.ms=";
+/// A resource's name, and the key of each of its [`TopicDeletion`]s.
+pub const DELETION: &str = "deletion";
+/// The message of a successful DeleteTopics result that has not waited for the topic's last uploads.
+/// Any other message of such a result describes a loss.
+pub const STILL_UPLOADING: &str = "its last records are still being uploaded";
 /// A stored SCRAM credential as in RFC 5803, a blank and the user's name; it may repeat.
 pub const CREDENTIAL: &str = "credential";
 /// In a description: the fingerprint of the key with which the node encrypts secrets, if it has one.
