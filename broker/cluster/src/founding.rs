@@ -78,7 +78,8 @@ pub(crate) async fn find_or_found(
                 voters = [pending, foreign].concat().join(","),
                 "waiting for these voters: a new cluster needs all of controller.quorum.voters at \
                  its first start, because a missing one may hold an existing cluster; start them, \
-                 or, if none of them has ever run, set millrace.quorum.found.with.majority=true"
+                 name a node of that cluster in controller.quorum.bootstrap.servers, or, if none of \
+                 them has ever run, set millrace.quorum.found.with.majority=true"
             );
         }
         sleep(POLL_INTERVAL).await;

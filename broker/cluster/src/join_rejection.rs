@@ -46,8 +46,7 @@ impl JoinRejection {
                  or keep this directory and use a new one"
             ))),
             Rejection::UsedNodeId => Err(JoinRejection::IdInUse(format!(
-                "node.id={me} is used by a node with another data directory than {dir}; correct \
-                 log.dirs or node.id if either is wrong"
+                "node.id={me} is used by a node with another data directory than {dir}"
             ))),
             Rejection::Expelled => {
                 Err(JoinRejection::Expelled(metadata::expulsion_message(NodeId(me))))

@@ -5,9 +5,10 @@
 use std::rc::Rc;
 use std::time::Duration;
 
+use config::Endpoint;
 use context::{Images, ShardContext};
 use controller::{QuorumSize, restore_replication};
-use metadata::{METADATA_GROUP, NodeId};
+use metadata::{Image, METADATA_GROUP, NodeId};
 use replica::Raft;
 use runtime::time::sleep;
 
@@ -28,6 +29,19 @@ pub(crate) fn quorum_size(
 /// The nodes of `controller.quorum.voters`.
 pub(crate) fn seeds(shard: &ShardContext) -> Vec<NodeId> {
     shard.node.config.quorum.voters.iter().map(|voter| NodeId(voter.node_id)).collect()
+}
+
+/// This node's peer address, if an empty node with this node's configuration would find no live node.
+pub(crate) fn missing_seed(shard: &ShardContext, image: &Image) -> Option<String> {
+    let address = |node: &NodeId| {
+        let (host, port) = &image.nodes.get(node)?.peering.as_ref()?.peer;
+        Some(Endpoint { host: host.to_string(), port: *port })
+    };
+    let (seeds, servers) = (seeds(shard), &shard.node.config.quorum.bootstrap);
+    let is_seed = |node| seeds.contains(node) || address(node).is_some_and(|it| servers.contains(&it));
+    // Without listed voters, an empty node forms no cluster, and logs what it waits for.
+    let is_found = seeds.is_empty() || image.nodes.keys().any(|it| image.is_live(*it) && is_seed(it));
+    address(&image.node).filter(|_| !is_found).map(|it| it.to_string())
 }
 
 /// Runs as long as the metadata shard.

@@ -459,8 +459,9 @@ impl Registration {
         if self.warned_of_id_at.get().is_none_or(|at| at.elapsed() >= WARNING_INTERVAL) {
             self.warned_of_id_at.set(Some(Instant::now()));
             tracing::warn!(
-                "waiting for this node's id: {message}. If that directory is lost, run `millrace \
-                 cluster recover --lost-nodes {}`; this node then joins by itself",
+                "waiting for this node's id: {message}. If that directory is lost, `millrace \
+                 cluster recover --lost-nodes {}` shows what frees the id, and this node then joins \
+                 by itself; otherwise correct log.dirs or node.id",
                 self.shard.node.node_id().0
             );
         }

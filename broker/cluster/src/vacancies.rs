@@ -27,7 +27,7 @@ use crate::discovery::metadata_voters;
 use crate::health::Health;
 use crate::metadata_writer::MetadataWriter;
 use crate::quorum::QuorumReport;
-use crate::redundancy::{quorum_size, seeds};
+use crate::redundancy::{missing_seed, quorum_size, seeds};
 use crate::voters::Voters;
 
 /// The timeout of one change. A recovery makes several within one request of a client.
@@ -63,6 +63,11 @@ impl Vacancies {
     /// The number of voters that the quorum is meant to have.
     pub fn intended(&self) -> usize {
         quorum_size(&self.shard, &self.raft, &self.writer).intended
+    }
+
+    /// The address that an empty node needs besides this node's configuration, if any.
+    pub fn missing_seed(&self) -> Option<String> {
+        missing_seed(&self.shard, &self.writer.latest())
     }
 
     /// Removes those voters of `quorum` that are `lost`.
@@ -140,7 +145,7 @@ impl Vacancies {
         }
     }
 
-    /// Takes a vacant vote. A node that is configured as a voter waits for a vacancy.
+    /// Takes a vote, if one is vacant.
     async fn join(&self, is_listed: bool) {
         let (me, auto_join) = (self.shard.node.node_id(), self.shard.node.config.quorum.auto_join);
         let (mut logged, mut has_asked) = ("", false);
@@ -151,13 +156,12 @@ impl Vacancies {
             let intended = match (auto_join, is_listed) {
                 (true, _) => VOTERS_MAX,
                 (false, true) => image.redundancy.voters().max(listed.count()),
-                (false, false) if voters >= image.redundancy.voters() => return,
                 (false, false) => image.redundancy.voters(),
             };
-            let is_full = voters >= intended;
-            let reason = reason_to_stay_learner(&image, voters)
-                .or(is_full.then_some("this node becomes a metadata voter once a vote is vacant"));
-            if let Some(reason) = reason {
+            if voters >= intended && !auto_join {
+                return;
+            }
+            if let Some(reason) = reason_to_stay_learner(&image, voters) {
                 if mem::replace(&mut logged, reason) != reason {
                     tracing::warn!("{reason}");
                 }

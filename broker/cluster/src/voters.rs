@@ -12,7 +12,7 @@ use controller::{
     VoterStep, intent_record,
 };
 use futures_util::future::LocalBoxFuture;
-use metadata::{Image, METADATA_GROUP, METADATA_SHARD, NodeId, replica_of};
+use metadata::{Image, METADATA_GROUP, METADATA_SHARD, NodeId, node_of, replica_of};
 use raft_group::{ConfChange, GroupStatus, MemberChange, Membership, ProposeError, ReplicaId};
 use replica::Raft;
 use rpc::PeerId;
@@ -260,11 +260,11 @@ impl Voters {
     ) -> Result<Result<(), UnregisterError>, ChangeError> {
         let raft = self.raft.clone();
         let unregister = move |image: &Image| {
-            let status = raft.status(METADATA_GROUP);
-            let is_voter = status.is_some_and(|it| it.membership.has_voter(replica_of(node)));
+            let members = raft.status(METADATA_GROUP).map(|it| it.membership).unwrap_or_default();
+            let voters = Vec::from_iter(members.voters.iter().copied().filter_map(node_of));
             match is_for_good {
-                true => controller::remove_for_good(image, node, is_voter),
-                false => controller::unregister(image, node, is_voter),
+                true => controller::remove_for_good(image, node, &voters),
+                false => controller::unregister(image, node, members.has_voter(replica_of(node))),
             }
         };
         self.writer.change_here(unregister).await

@@ -8,7 +8,7 @@
 //! As in Kafka, a node that is only unregistered may register again. `millrace cluster remove` also
 //! bars its directory.
 
-use metadata::{FormatVersion, Image, MetadataRecord, NodeId, PartitionId, UncleanRecord};
+use metadata::{FormatVersion, Image, MetadataRecord, NodeId, PartitionId, RedundancyRecord, UncleanRecord};
 
 use crate::Change;
 
@@ -54,12 +54,21 @@ pub fn unregister(image: &Image, id: NodeId, votes: bool) -> Change<Result<(), U
 
 /// Like [`unregister`], and bars the node's directory, also if it is unregistered already. A
 /// directory with a replica is not barred, because that replica may be the last one.
+///
+/// The removal of an expelled node means that it will not be installed again. The quorum then keeps
+/// its present `voters`, if they tolerate a failure.
 pub fn remove_for_good(
     image: &Image,
     id: NodeId,
-    votes: bool,
+    voters: &[NodeId],
 ) -> Change<Result<(), UnregisterError>> {
-    let mut change = unregister(image, id, votes);
+    let mut change = unregister(image, id, voters.contains(&id));
+    if let Ok(count @ (3 | 5)) = u16::try_from(voters.len())
+        && image.is_expelled(id)
+        && voters.len() < image.redundancy.voters()
+    {
+        change.records.push(MetadataRecord::Redundancy(RedundancyRecord::Voters { count }));
+    }
     let known = match image.removed.get(&id) {
         Some(removed) => Some(&removed.node),
         None => image.nodes.get(&id).filter(|_| change.response.is_ok()),
@@ -127,7 +136,7 @@ mod tests {
         image.apply(&MetadataRecord::FinalizeFormat { version: FormatVersion::V14 }).unwrap();
         image.apply(&MetadataRecord::Fence { node: NodeId(1) }).unwrap();
         let mut remove = |node: i32| {
-            image.apply_all(&remove_for_good(&image, NodeId(node), false).records).unwrap();
+            image.apply_all(&remove_for_good(&image, NodeId(node), &[]).records).unwrap();
             image.check_directory(NodeId(node), TopicId([node as u8; 16])).is_err()
         };
         assert_eq!([1, 2, 3].map(&mut remove), [false, false, true]);
@@ -135,7 +144,7 @@ mod tests {
         assert!(!image.may_have_lost_topics());
 
         image.apply(&MetadataRecord::DeleteTopic { topic: TOPIC }).unwrap();
-        image.apply_all(&remove_for_good(&image, NodeId(1), false).records).unwrap();
+        image.apply_all(&remove_for_good(&image, NodeId(1), &[]).records).unwrap();
         assert!(image.is_barred_directory(NodeId(1), TopicId([1; 16])));
     }
 

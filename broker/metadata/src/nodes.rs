@@ -156,15 +156,14 @@ impl Image {
         let known = self.nodes.get(&id).and_then(|node| node.peering.as_ref());
         if known.is_some_and(|known| known.directory != directory) {
             return Err(format!(
-                "node.id={node} is used by a node with another data directory; choose another id, \
-                 or remove that node first"
+                "node.id={node} is used by a node with another data directory"
             ));
         }
         let replicas = self.replicas_on(id);
         if self.removed.get(&id).is_some_and(|removed| !removed.had(directory)) && replicas > 0 {
             return Err(format!(
                 "node.id={node} is still assigned replicas of {replicas} partitions that were in \
-                 another data directory; reassign them to other nodes first, or choose another id"
+                 another data directory"
             ));
         }
         Ok(())

@@ -131,6 +131,9 @@ fn partitions_continue_from_their_survivors_and_the_lost_voters_never_return() {
     succeeds(&site.recover("4,5", &["--allow-data-loss"]));
     let message = site.all[3].rejected(&site.quorum);
     assert!(message.contains("expelled"), "{message}");
+    wait_for_problems(&site.all[0], &["too-few-voters"]);
+    command_json(&site.all[0], &["cluster", "remove", "4"]);
+    wait_for_problems(&site.all[0], &[]);
 }
 
 #[test]
@@ -143,7 +146,7 @@ fn a_lost_metadata_majority_is_rebuilt_only_through_a_data_directory_and_keeps_e
     let paused = Vec::from_iter(site.nodes.drain(1..3));
     paused.iter().for_each(Node::pause);
 
-    let request = Recovery { lost_nodes: vec![2, 3], executes: true, ..Recovery::default() };
+    let request = Recovery { lost_nodes: vec![2, 3], executes: true, recreates_empty: false };
     let (code, _) = site.client().recover(&request).expect("a response").expect("a report");
     assert_eq!(code, ErrorCode::NotController.code());
     let of_lost_node = site.all[1].home.join("data").display().to_string();

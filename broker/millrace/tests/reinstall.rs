@@ -7,7 +7,7 @@ use std::process::Command;
 use tempfile::TempDir;
 
 use crate::node::place::{
-    Place, command_json, create, members, places, read, start_all, voters, wait_fenced,
+    Place, command_json, create, members, places, read, servers, start_all, voters, wait_fenced,
     wait_for_problems, wait_in_sync, write,
 };
 use crate::node::process::binary;
@@ -28,13 +28,14 @@ fn wipe(place: &Place) {
     std::fs::remove_dir_all(place.home.join("data")).expect("it was there");
 }
 
-/// Runs the command once, with an address at which no node listens.
-fn recover_without_a_client(survivor: &Place, lost: &Place, nodes: &str) {
+/// Runs the command once, with an address at which no node listens. Returns its advice.
+fn recover_without_a_client(survivor: &Place, lost: &Place, nodes: &str) -> String {
     let mut command = Command::new(binary());
     command.args(["cluster", "recover", "--lost-nodes", nodes, "--allow-data-loss"]);
     command.args(["-b", &lost.address(), "--data-dir"]).arg(survivor.home.join("data"));
     let output = command.output().expect("the binary runs");
     assert!(output.status.success(), "{output:?}");
+    String::from_utf8(output.stderr).expect("text")
 }
 
 fn assert_whole(all: &[Place]) {
@@ -103,4 +104,26 @@ fn new_nodes_whose_lists_still_name_the_lost_voters_make_the_cluster_healthy() {
     nodes.extend(start_all(&all[3..], &voters(&all)));
     all.drain(1..3);
     assert_whole(&all);
+}
+
+#[test]
+fn the_command_names_the_address_that_finds_a_cluster_whose_listed_voters_are_all_lost() {
+    let dir = TempDir::new().expect("a directory");
+    let all = places(dir.path(), &[1, 2, 3, 4]);
+    let quorum = voters(&all[..3]);
+    let mut nodes = start_all(&all, &quorum);
+    create(&all[3], "t", 1, 4);
+    write(&all[3], "t", 0..10);
+    wait_in_sync(&all[3], "t", 4);
+    nodes.drain(..3).for_each(Node::kill);
+    all[..3].iter().for_each(wipe);
+    let advice = recover_without_a_client(&all[3], &all[0], "1,2,3");
+    let line = servers(&[&all[3]]);
+    assert!(advice.contains(&line), "{advice}");
+    let problems = wait_for_problems(&all[3], &["too-few-voters", "too-few-replicas"]);
+    assert!(problems[0]["next_step"].as_str().is_some_and(|it| it.contains(&line)));
+    nodes.extend(start_all(&all[..3], &format!("{quorum}\n{line}")));
+    wait_in_sync(&all[0], "t", 4);
+    wait_for_problems(&all[0], &[]);
+    assert_eq!(read(&all[0], "t"), (0..10).collect());
 }

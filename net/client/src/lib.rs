@@ -80,7 +80,7 @@ pub use protocol::ErrorCode;
 pub use protocol::log_dirs::{ContentKind, DirContent};
 pub use reading::{Isolation, ReadRecord, Reader, Start};
 pub use record::Codec;
-pub use recovery::Recovery;
+pub use recovery::{Recovery, RecoveryFlags};
 pub use remote_store::{
     BackupMode, DeletedBackup, NodeBackups, PartitionBackup, RemoteStore, RestorePoint,
     RestorePoints, StoredSecrets, TopicDeletion, UploadLoss,

@@ -3,7 +3,7 @@
 use crate::client::Client;
 use crate::error::ClientError;
 use protocol::messages::ElectLeadersRequest;
-pub use protocol::recovery::Recovery;
+pub use protocol::recovery::{Recovery, RecoveryFlags};
 use protocol::recovery::RestoredOffsets;
 
 impl Client {
@@ -11,6 +11,15 @@ impl Client {
     /// `docs/reference/recovery.md` lists, or `None` if the broker does not know the request.
     pub fn recover(&mut self, recovery: &Recovery) -> Result<Option<(i16, Vec<u8>)>, ClientError> {
         self.ask_for_report(&recovery.request())
+    }
+
+    /// Like [`Client::recover`], with further flags.
+    pub fn recover_with(
+        &mut self,
+        recovery: &Recovery,
+        flags: RecoveryFlags,
+    ) -> Result<Option<(i16, Vec<u8>)>, ClientError> {
+        self.ask_for_report(&recovery.request_with(flags))
     }
 
     /// Ends the pending restore of the `restored` partitions of `__consumer_offsets`. Without any, it

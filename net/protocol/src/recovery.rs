@@ -35,6 +35,12 @@ pub struct Recovery {
     pub executes: bool,
     /// Partitions without any surviving replica begin again, empty.
     pub recreates_empty: bool,
+}
+
+/// The flags of a [`Recovery`] that earlier releases ignore. That type is part of the client
+/// library, so it cannot gain fields.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct RecoveryFlags {
     /// Partitions continue from their replicas even if the object store cannot be read.
     pub is_without_store: bool,
     /// The response has only the progress. It needs no plan, so the ids may be in use again.
@@ -44,15 +50,20 @@ pub struct Recovery {
 impl Recovery {
     /// The request for this recovery.
     pub fn request(&self) -> ElectLeadersRequest {
+        self.request_with(RecoveryFlags::default())
+    }
+
+    /// The request for this recovery, with further flags.
+    pub fn request_with(&self, more: RecoveryFlags) -> ElectLeadersRequest {
         let mut field = BytesMut::new();
         let flags = [
             (self.executes, EXECUTE),
             (self.recreates_empty, RECREATE_EMPTY),
-            (self.is_without_store, WITHOUT_STORE),
-            (self.is_progress, PROGRESS),
+            (more.is_without_store, WITHOUT_STORE),
+            (more.is_progress, PROGRESS),
         ];
         field.put_i8(flags.iter().filter(|(is_set, _)| *is_set).map(|(_, flag)| flag).sum());
-        request_with(TAG, field, &self.lost_nodes)
+        tagged_request(TAG, field, &self.lost_nodes)
     }
 
     /// The recovery that a request asks for, if any.
@@ -67,9 +78,19 @@ impl Recovery {
             lost_nodes: read_numbers(&mut reader)?,
             executes: flags & EXECUTE != 0,
             recreates_empty: flags & RECREATE_EMPTY != 0,
+        }))
+    }
+}
+
+impl RecoveryFlags {
+    /// The flags of a request.
+    pub fn of(request: &ElectLeadersRequest) -> RecoveryFlags {
+        let field = request.unknown_tagged_fields.get(&TAG);
+        let flags = field.and_then(|field| Reader::new(field).i8().ok()).unwrap_or(0);
+        RecoveryFlags {
             is_without_store: flags & WITHOUT_STORE != 0,
             is_progress: flags & PROGRESS != 0,
-        }))
+        }
     }
 }
 
@@ -81,7 +102,7 @@ pub struct RestoredOffsets(pub Vec<i32>);
 impl RestoredOffsets {
     /// The request for these partitions.
     pub fn request(&self) -> ElectLeadersRequest {
-        request_with(OFFSETS_TAG, BytesMut::new(), &self.0)
+        tagged_request(OFFSETS_TAG, BytesMut::new(), &self.0)
     }
 
     /// The partitions that a request names, if it has the field.
@@ -94,7 +115,7 @@ impl RestoredOffsets {
     }
 }
 
-fn request_with(tag: i32, mut field: BytesMut, numbers: &[i32]) -> ElectLeadersRequest {
+fn tagged_request(tag: i32, mut field: BytesMut, numbers: &[i32]) -> ElectLeadersRequest {
     field.put_array_len(true, Some(numbers.len()));
     numbers.iter().for_each(|number| field.put_i32(*number));
     let mut request = ElectLeadersRequest::default()
@@ -136,13 +157,15 @@ mod tests {
     #[test]
     fn the_field_keeps_its_bytes() {
         let recovery =
-            Recovery { lost_nodes: vec![4, 5], recreates_empty: true, ..Recovery::default() };
+            Recovery { lost_nodes: vec![4, 5], executes: false, recreates_empty: true };
         let request = recovery.request();
         assert_eq!(request.unknown_tagged_fields[&TAG][..], [2, 3, 0, 0, 0, 4, 0, 0, 0, 5]);
         assert_eq!(Recovery::of(&request).unwrap(), Some(recovery));
         assert_eq!(Recovery::of(&ElectLeadersRequest::default()).unwrap(), None);
-        let later = Recovery { is_without_store: true, is_progress: true, ..Recovery::default() };
-        assert_eq!(later.request().unknown_tagged_fields[&TAG][..], [12, 1]);
+        let flags = RecoveryFlags { is_without_store: true, is_progress: true };
+        let request = Recovery::default().request_with(flags);
+        assert_eq!(request.unknown_tagged_fields[&TAG][..], [12, 1]);
+        assert_eq!(RecoveryFlags::of(&request), flags);
         let request = RestoredOffsets(vec![7]).request();
         assert_eq!(request.unknown_tagged_fields[&OFFSETS_TAG][..], [2, 0, 0, 0, 7]);
         assert_eq!(RestoredOffsets::of(&request).unwrap(), Some(RestoredOffsets(vec![7])));

@@ -20,7 +20,7 @@ use metadata::{FormatVersion, Image, NodeId, PartitionId, RaftGroupId, RaftGroup
 use protocol::messages::elect_leaders_request::TopicPartitions;
 use protocol::messages::elect_leaders_response::{PartitionResult, ReplicaElectionResult};
 use protocol::messages::{ElectLeadersRequest, ElectLeadersResponse, TopicName};
-use protocol::recovery::{Recovery, RestoredOffsets};
+use protocol::recovery::{Recovery, RecoveryFlags, RestoredOffsets};
 use protocol::{ErrorCode, StrBytes};
 use runtime::task::compute;
 use runtime::time::{Instant, sleep};
@@ -78,7 +78,7 @@ pub async fn handle(ctx: RequestContext, request: ElectLeadersRequest) -> ElectL
     };
     match (Recovery::of(&request), RestoredOffsets::of(&request)) {
         (Ok(None), Ok(None)) => {}
-        (Ok(Some(recovery)), _) => return super::lost_nodes::handle(&cluster, recovery).await,
+        (Ok(Some(recovery)), _) => return super::lost_nodes::handle(&cluster, recovery, RecoveryFlags::of(&request)).await,
         (_, Ok(Some(offsets))) => {
             return super::lost_nodes::handle_offsets(&cluster, offsets).await;
         }

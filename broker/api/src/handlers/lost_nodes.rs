@@ -9,7 +9,7 @@ use context::Sharded;
 use metadata::{Image, MetadataRecord, NodeId, PartitionId, TopicId, UncleanRecord};
 use protocol::ErrorCode;
 use protocol::messages::ElectLeadersResponse;
-use protocol::recovery::{Recovery, RestoredOffsets, set_report};
+use protocol::recovery::{Recovery, RecoveryFlags, RestoredOffsets, set_report};
 use recovery::RecoveryOptions;
 use runtime::task::compute;
 use serde_json::{Value, json};
@@ -27,8 +27,8 @@ const NEEDS_REBUILD: &str = "the metadata quorum has lost its majority; run `mil
 type Failure = (ErrorCode, String);
 type Outcome = Result<(ErrorCode, Value), Failure>;
 
-pub(super) async fn handle(cluster: &Cluster<'_>, recovery: Recovery) -> ElectLeadersResponse {
-    respond(recover(cluster, recovery).await).await
+pub(super) async fn handle(cluster: &Cluster<'_>, recovery: Recovery, flags: RecoveryFlags) -> ElectLeadersResponse {
+    respond(recover(cluster, recovery, flags).await).await
 }
 
 pub(super) async fn handle_offsets(
@@ -49,12 +49,12 @@ async fn respond(outcome: Outcome) -> ElectLeadersResponse {
     response
 }
 
-async fn recover(cluster: &Cluster<'_>, recovery: Recovery) -> Outcome {
+async fn recover(cluster: &Cluster<'_>, recovery: Recovery, flags: RecoveryFlags) -> Outcome {
     if !(1..=NODES_MAX).contains(&recovery.lost_nodes.len()) {
         return Err((ErrorCode::InvalidRequest, format!("name 1 to {NODES_MAX} lost nodes")));
     }
     let lost_nodes = &cluster.shard().lost_nodes;
-    if recovery.is_progress {
+    if flags.is_progress {
         return Ok((ErrorCode::None, lost_nodes.progress().await));
     }
     let lost: BTreeSet<NodeId> = recovery.lost_nodes.iter().copied().map(NodeId).collect();
@@ -62,7 +62,7 @@ async fn recover(cluster: &Cluster<'_>, recovery: Recovery) -> Outcome {
         plan["error"] = NEEDS_REBUILD.into();
         return Ok((ErrorCode::NotController, plan));
     }
-    let Recovery { executes, recreates_empty, is_without_store, .. } = recovery;
+    let (Recovery { executes, recreates_empty, .. }, is_without_store) = (recovery, flags.is_without_store);
     let options = RecoveryOptions { lost_nodes: lost, recreates_empty, is_without_store };
     let plan = lost_nodes.prepare(options, executes).await.map_err(failure)?;
     if executes {
@@ -78,14 +78,19 @@ async fn lost_offsets(cluster: &Cluster<'_>) -> Outcome {
     cluster.refresh_image().await.map_err(|error| (error.code(), error.to_string()))?;
     let image = cluster.image();
     let wanted = Vec::from_iter(image.unclean.lost_offsets.partitions());
-    let stored = match wanted.is_empty() {
-        true => Vec::new(),
-        false => stored_groups(&cluster.shard().router().service(), wanted)
-            .await
-            .map_err(|error| (error.code(), error.to_string()))?,
+    if wanted.is_empty() {
+        return Ok((ErrorCode::None, json!({ "partitions": [] })));
+    }
+    let read = stored_groups(&cluster.shard().router().service(), wanted.clone()).await;
+    // The operator must be able to give the offsets up if the store is lost too.
+    let store_error = read.as_ref().err().map(ToString::to_string);
+    let unread = |(index, _)| StoredGroups { index, point_ms: None, groups: Vec::new() };
+    let stored = read.unwrap_or_else(|_| wanted.into_iter().map(unread).collect());
+    let report = move || {
+        let partitions = Vec::from_iter(stored.iter().map(|it| describe_groups(&image, it)));
+        json!({ "partitions": partitions, "store_error": store_error })
     };
-    let describe = move || Vec::from_iter(stored.iter().map(|it| describe_groups(&image, it)));
-    Ok((ErrorCode::None, compute(move || json!({ "partitions": describe() })).await))
+    Ok((ErrorCode::None, compute(report).await))
 }
 
 fn describe_groups(image: &Image, stored: &StoredGroups) -> Value {

@@ -85,6 +85,7 @@ fn create(args: &Args) -> Result<Written> {
             Some(lost) => lost.newest().for_new_cluster(node, &voters, &node_name)?,
             None => NodeFile::new(node, &voters, args.port, &node_name),
         };
+        file.name_other_nodes(&nodes);
         if file.is_voter() {
             file.set(&users_key, &users);
         }

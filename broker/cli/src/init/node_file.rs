@@ -12,6 +12,7 @@ pub const RACK: &str = "broker.rack";
 pub const BOOTSTRAP_USERS: &str = "millrace.bootstrap.scram.users";
 /// Begins the common name of the nodes' certificates.
 pub const NODE_NAME_PREFIX: &str = "millrace-node-";
+const SERVERS: &str = "controller.quorum.bootstrap.servers";
 const CONSOLE: &str = "millrace.console.listen";
 const CONSOLE_HOSTS: &str = "millrace.console.hosts";
 const REPLICATION: &str = "default.replication.factor";
@@ -117,6 +118,19 @@ impl NodeFile {
         let users = users.filter(|it| !it.is_empty() && !it.starts_with(&old));
         file.set("super.users", &Vec::from_iter(users.chain([new.as_str()])).join(";"));
         Ok(file)
+    }
+
+    /// Names those of the `nodes` that are no voters. If all voters are lost and installed again, they
+    /// then find the survivors instead of forming a new cluster.
+    pub fn name_other_nodes(&mut self, nodes: &[Node]) {
+        self.settings.retain(|(key, _)| key != SERVERS);
+        let Some(peer) = self.listener("listeners", "CONTROLLER") else { return };
+        let voters = self.voter_ids();
+        let others = nodes.iter().filter(|node| !voters.contains(&node.id));
+        let servers = Vec::from_iter(others.map(|node| node.host.with_port(peer.port)));
+        if !servers.is_empty() {
+            self.set(SERVERS, &servers.join(","));
+        }
     }
 
     /// The address at which clients reach the node, unless it is only a controller.

@@ -8,12 +8,12 @@ use std::io::{IsTerminal, stdin};
 use std::path::PathBuf;
 
 use anyhow::{Context, Result, bail, ensure};
-use client::{Client, Health, Recovery};
+use client::{Client, Health, Recovery, RecoveryFlags};
 use serde_json::Value;
 
 use super::older_node;
 use super::plan::{cell, choices, count, is_lossless, restore_advice, show, summarize};
-use super::survivor::{Survivor, identity};
+use super::survivor::{Request, Survivor, identity};
 use crate::cluster::Polls;
 use crate::command::{Connect, Output};
 use crate::output::{json, list, note};
@@ -55,12 +55,12 @@ pub struct Args {
 }
 
 impl Args {
-    fn recovery(&self) -> Recovery {
-        Recovery {
-            lost_nodes: self.lost_nodes.clone(),
-            recreates_empty: self.recreate_empty,
-            is_without_store: self.without_store,
-            ..Recovery::default()
+    /// The request for the plan.
+    fn request(&self) -> Request {
+        let (lost_nodes, recreates_empty) = (self.lost_nodes.clone(), self.recreate_empty);
+        Request {
+            recovery: Recovery { lost_nodes, executes: false, recreates_empty },
+            flags: RecoveryFlags { is_without_store: self.without_store, is_progress: false },
         }
     }
 }
@@ -83,7 +83,7 @@ pub fn run(args: &Args) -> Result<()> {
     let quorum = plan.get("quorum");
     if let (Channel::Client(_), Some(quorum)) = (&channel, quorum) {
         let survivor = Survivor::find(quorum, args.data_dir.as_deref())?;
-        survivor.plan(&args.recovery())?.context(CHANGED)?;
+        survivor.plan(&args.request())?.context(CHANGED)?;
         channel = Channel::DataDir(survivor);
     }
     if args.dry_run {
@@ -111,7 +111,7 @@ pub fn run(args: &Args) -> Result<()> {
     }
     match output {
         Output::Json => json(&report)?,
-        Output::Table => summarize(&report, &nodes),
+        Output::Table => summarize(&report, &args.lost_nodes),
     }
     match count(&report, "lost") + count(&report, "offline") {
         0 => Ok(()),
@@ -122,7 +122,7 @@ pub fn run(args: &Args) -> Result<()> {
 fn first_plan(args: &Args) -> Result<(Channel, Value)> {
     if let Some(dir) = args.data_dir.clone() {
         let survivor = Survivor { dir };
-        if let Some((plan, _)) = survivor.plan(&args.recovery())? {
+        if let Some((plan, _)) = survivor.plan(&args.request())? {
             // A connection is not needed, but one that reaches another cluster reveals a mistake.
             if let Some(id) = args.connect.client().ok().and_then(|mut it| it.cluster_id().ok()) {
                 check_cluster(id, identity(&survivor.dir, "cluster.id"))?;
@@ -143,7 +143,7 @@ fn first_plan(args: &Args) -> Result<(Channel, Value)> {
     }
     // No warning of staleness is due: without a leader, the plan comes from all survivors.
     Health::of(&mut client).use_current_node()?;
-    let mut plan = request(&mut client, &args.recovery())?;
+    let mut plan = send(&mut client, &args.request())?;
     if let Some(fields) = plan.as_object_mut().filter(|it| it.contains_key("quorum")) {
         // It is for clients that cannot rebuild a quorum.
         fields.remove("error");
@@ -186,24 +186,24 @@ fn confirm(args: &Args, channel: &Channel, plan: &Value, has_flag: bool) -> Resu
 /// Returns the plan that was executed. A node may have returned while the question was open, so only
 /// `--allow-data-loss` accepts another plan than the one that was `shown`.
 fn execute(args: &Args, channel: &mut Channel, shown: &Value) -> Result<Value> {
-    let recovery = args.recovery();
+    let mut request = args.request();
     match channel {
         Channel::DataDir(survivor) => {
-            let (plan, token) = survivor.plan(&recovery)?.context(CHANGED)?;
+            let (plan, token) = survivor.plan(&request)?.context(CHANGED)?;
             let is_same = choices(&plan) == choices(shown) && plan["quorum"] == shown["quorum"];
             ensure!(is_same, CHANGED);
             let _spinner = progress::spinner("recovering");
-            survivor.ask(&recovery, &token)?.context(CHANGED)
+            survivor.ask(&request, &token)?.context(CHANGED)
         }
         Channel::Client(client) => {
             if !args.allow_data_loss {
                 ensure!(
-                    choices(&accepted(request(client, &recovery)?)?) == choices(shown),
+                    choices(&accepted(send(client, &request)?)?) == choices(shown),
                     CHANGED
                 );
             }
-            let recovery = Recovery { executes: true, ..recovery };
-            let expel = |client: &mut Client| accepted(request(client, &recovery)?);
+            request.recovery.executes = true;
+            let expel = |client: &mut Client| accepted(send(client, &request)?);
             match older_node::has_made(shown) {
                 true => older_node::execute(client, &args.lost_nodes, expel),
                 false => expel(client),
@@ -213,12 +213,12 @@ fn execute(args: &Args, channel: &mut Channel, shown: &Value) -> Result<Value> {
 }
 
 /// The report, which has an `error` if the request was rejected.
-fn request(client: &mut Client, recovery: &Recovery) -> Result<Value> {
-    let Some((_, report)) = client.recover(recovery)? else {
+fn send(client: &mut Client, request: &Request) -> Result<Value> {
+    let Some((_, report)) = client.recover_with(&request.recovery, request.flags)? else {
         bail!("this cluster cannot recover from lost nodes; that needs Millrace 0.3 on every node");
     };
     let mut report = serde_json::from_slice(&report).context("the report is not JSON")?;
-    if recovery.is_without_store && older_node::has_made(&report) {
+    if request.flags.is_without_store && older_node::has_made(&report) {
         older_node::plan_survivors(&mut report);
     }
     Ok(report)
@@ -232,12 +232,13 @@ fn accepted(report: Value) -> Result<Value> {
 /// Waits until the partitions serve, and have the replicas that they can get. Returns the last report.
 fn wait(args: &Args, channel: &mut Channel) -> Result<Value> {
     let (spinner, mut polls) = (progress::spinner("{msg}"), Polls::default());
-    let recovery = Recovery { is_progress: true, ..args.recovery() };
+    let mut request = args.request();
+    request.flags.is_progress = true;
     loop {
         let report = match channel {
-            Channel::Client(client) => request(client, &recovery).and_then(accepted),
+            Channel::Client(client) => send(client, &request).and_then(accepted),
             Channel::DataDir(survivor) => survivor
-                .ask(&recovery, &Value::Null)
+                .ask(&request, &Value::Null)
                 .and_then(|report| report.context("the node has stopped")),
         };
         let report = report

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use anyhow::Result;
 use serde_json::Value;
 
-use crate::output::{note, print_line, table};
+use crate::output::{list, note, print_line, table};
 
 const OFFSETS_TOPIC: &str = "__consumer_offsets";
 const TRANSACTION_STATE_TOPIC: &str = "__transaction_state";
@@ -213,7 +213,8 @@ pub fn show(plan: &Value, nodes: &str) -> Result<()> {
     Ok(())
 }
 
-pub fn summarize(report: &Value, nodes: &str) {
+pub fn summarize(report: &Value, lost_nodes: &[i32]) {
+    let nodes = list(lost_nodes);
     let continued = count(report, "continues") + count(report, "recreated");
     print_line(format!("expelled node(s) {nodes}, and recovered {continued} partition(s)"));
     let number = |key: &str| report[key].as_u64().unwrap_or(0);
@@ -231,15 +232,34 @@ pub fn summarize(report: &Value, nodes: &str) {
             lacking - regaining
         ));
     }
-    if voters < intended || lacking > regaining {
+    if let Some(ids) = ids_in_use(report, lost_nodes) {
+        let flag = match count(report, "lost") {
+            0 => "",
+            _ => ", and --recreate-empty to restart the lost partitions at offset 0",
+        };
         note(&format!(
-            "next step: install node(s) {nodes} again, with the same configuration and an empty data \
-             directory"
+            "node(s) {ids} cannot rejoin while their partitions are offline; next time, give \
+             --lost-nodes {ids}{flag}"
+        ));
+    } else if voters < intended || lacking > regaining {
+        note(&format!("next step: install node(s) {nodes} again, with an empty data directory"));
+    }
+    if let Some(seed) = report["seed"].as_str() {
+        note(&format!(
+            "no node that the configuration names has survived; before you start an empty node, add \
+             controller.quorum.bootstrap.servers={seed} to its file, or it forms a new cluster"
         ));
     }
-    if count(report, "lost") > 0 {
-        note("to restart the lost partitions at offset 0, add --recreate-empty");
-    }
+}
+
+/// The lost nodes that have replicas of offline partitions. The other ids may get new nodes at any
+/// moment, which a repeated command must not name.
+fn ids_in_use(report: &Value, lost_nodes: &[i32]) -> Option<String> {
+    let is_offline = |row: &&Value| row["outcome"] == "lost" || row["outcome"] == "offline";
+    let offline = Vec::from_iter(rows(report, "partitions").iter().filter(is_offline));
+    let is_used = |id: &i32| offline.iter().any(|row| rows(row, "replicas").contains(&(*id).into()));
+    let ids = Vec::from_iter(lost_nodes.iter().copied().filter(is_used));
+    (!ids.is_empty()).then(|| list(&ids))
 }
 
 #[cfg(test)]
@@ -266,6 +286,14 @@ mod tests {
                 "__consumer_offsets|50 of them|-|1|yes|the last changes",
             ]
         );
+    }
+
+    #[test]
+    fn a_repeated_command_names_only_the_nodes_of_offline_partitions() {
+        let row = |outcome, replicas: &[i32]| json!({ "outcome": outcome, "replicas": replicas });
+        let report = json!({ "partitions": [row("continues", &[1, 2, 3]), row("lost", &[3])] });
+        assert_eq!(ids_in_use(&report, &[2, 3]).as_deref(), Some("3"));
+        assert_eq!(ids_in_use(&report, &[2]), None);
     }
 
     #[test]

@@ -10,7 +10,7 @@ use std::thread::sleep;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail, ensure};
-use client::Recovery;
+use client::{Recovery, RecoveryFlags};
 use serde_json::{Value, json};
 
 use super::plan::cell;
@@ -22,6 +22,12 @@ const POLL_INTERVAL: Duration = Duration::from_millis(50);
 const PICKUP_TIMEOUT: Duration = Duration::from_secs(5);
 /// Outlasts the rebuild, and the start of the survivors after it.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(300);
+
+/// What the command asks of a node, as a client or through a file.
+pub struct Request {
+    pub recovery: Recovery,
+    pub flags: RecoveryFlags,
+}
 
 /// The data directory of a running node.
 pub struct Survivor {
@@ -50,8 +56,8 @@ impl Survivor {
     }
 
     /// The plan, and the token that executes it.
-    pub fn plan(&self, recovery: &Recovery) -> Result<Option<(Value, Value)>> {
-        let Some(mut plan) = self.ask(recovery, &Value::Null)? else { return Ok(None) };
+    pub fn plan(&self, request: &Request) -> Result<Option<(Value, Value)>> {
+        let Some(mut plan) = self.ask(request, &Value::Null)? else { return Ok(None) };
         let mut take = |key: &str| plan.as_object_mut().and_then(|fields| fields.remove(key));
         ensure!(
             take("recovers_partitions").is_some(),
@@ -64,7 +70,7 @@ impl Survivor {
     }
 
     /// With a token, executes that plan. Returns `None` if the node does not take the request.
-    pub fn ask(&self, recovery: &Recovery, token: &Value) -> Result<Option<Value>> {
+    pub fn ask(&self, Request { recovery, flags }: &Request, token: &Value) -> Result<Option<Value>> {
         let (id, dir) = (RandomState::new().hash_one(()), self.dir.display());
         let [request, response] = [REQUEST_FILE, RESPONSE_FILE].map(|it| self.dir.join(it));
         let body = json!({
@@ -72,8 +78,8 @@ impl Survivor {
             "token": token,
             "lost_nodes": recovery.lost_nodes,
             "recreates_empty": recovery.recreates_empty,
-            "is_without_store": recovery.is_without_store,
-            "is_progress": recovery.is_progress,
+            "is_without_store": flags.is_without_store,
+            "is_progress": flags.is_progress,
         });
         write(&request, id, &body).with_context(|| {
             format!("cannot write to the data directory {dir}; run this command as root, or as its node's user")

@@ -26,7 +26,7 @@ use crate::metadata_writer::MetadataWriter;
 use crate::methods::Method;
 use crate::peers::{Payload, PeerCall, Peers};
 use crate::quorum::{QuorumMonitor, QuorumReport};
-use crate::redundancy::quorum_size;
+use crate::redundancy::{missing_seed, quorum_size};
 use crate::upgrade::FormatUpgrades;
 
 const CALL_TIMEOUT: Duration = Duration::from_secs(2);
@@ -167,6 +167,7 @@ impl Health {
             has_majority,
             voters: metadata_voters(&self.raft).unwrap_or_default(),
             observers: quorum.iter().flat_map(QuorumReport::responding_observers).collect(),
+            missing_seed: missing_seed(&self.shard, &image),
             data_dir: Some(self.shard.node.drives.home().display().to_string()),
             ..Survey::default()
         };

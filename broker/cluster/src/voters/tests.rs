@@ -5,7 +5,7 @@ use std::future::poll_fn;
 use std::pin::{Pin, pin};
 use std::task::Poll;
 
-use metadata::{BrokerRecord, MetadataRecord, TopicId, node_of};
+use metadata::{BrokerRecord, MetadataRecord, TopicId};
 use raft_group::{RaftOptions, decode_messages};
 use replica::fixture::{Bench, on_a_shard};
 

@@ -24,6 +24,8 @@ pub struct Survey {
     pub silent: BTreeSet<NodeId>,
     /// A data directory of the node that makes the report.
     pub data_dir: Option<String>,
+    /// The address that an empty node needs, because no node in its configuration survives.
+    pub missing_seed: Option<String>,
 }
 
 /// What is known about a running node.
@@ -76,9 +78,10 @@ pub fn assess(image: &Image, mut size: QuorumSize, mut survey: Survey) -> Report
     warnings.extend(intent::two_replicas(image));
     let spares = candidates.iter().copied().filter(|node| !survey.voters.contains(node));
     let spare = spares.min_by_key(|node| image.is_in_maintenance(*node));
+    let reinstall = intent::reinstall(image, survey.missing_seed);
     let of_cluster = [
-        intent::too_few_voters(image, size, spare),
-        intent::too_few_replicas(image),
+        intent::too_few_voters(image, size, spare, reinstall.clone()),
+        intent::too_few_replicas(image, reinstall),
         intent::lost_group_offsets(image),
         intent::unknown_leader_racks(image),
     ];

@@ -13,6 +13,7 @@ pub(super) fn too_few_voters(
     image: &Image,
     size: QuorumSize,
     spare: Option<NodeId>,
+    reinstall: Option<Step>,
 ) -> Option<Finding> {
     let QuorumSize { voters, intended } = size;
     let message = format!(
@@ -27,7 +28,7 @@ pub(super) fn too_few_voters(
             format!("cluster maintenance disable {}", node.0),
         ),
         Some(NodeId(node)) => Step::new("add a voter with", format!("cluster voter add {node}")),
-        None => reinstall(image).unwrap_or_else(|| {
+        None => reinstall.unwrap_or_else(|| {
             Step::new("start a new node with the controller role, and repeat", "cluster health")
         }),
     };
@@ -35,11 +36,13 @@ pub(super) fn too_few_voters(
 }
 
 /// The step that brings back the nodes that a recovery has expelled, if there are any.
-fn reinstall(image: &Image) -> Option<Step> {
+pub(super) fn reinstall(image: &Image, missing_seed: Option<String>) -> Option<Step> {
+    let seed = missing_seed.map(|it| format!(" and controller.quorum.bootstrap.servers={it}"));
     let expelled = Vec::from_iter(image.removed.keys().filter(|it| image.is_expelled(**it)));
     let action = format!(
-        "install {} again with an empty data directory, or add as many new nodes",
-        named(expelled.iter().copied())
+        "install {} again with an empty data directory{}, or add new nodes",
+        named(expelled.iter().copied()),
+        seed.unwrap_or_default()
     );
     (!expelled.is_empty()).then(|| Step::wait_after(&action))
 }
@@ -56,7 +59,7 @@ pub(super) fn lost_group_offsets(image: &Image) -> Option<Finding> {
     Some(Finding::listing("lost-group-offsets", title, affected)?.with(&step))
 }
 
-pub(super) fn too_few_replicas(image: &Image) -> Option<Finding> {
+pub(super) fn too_few_replicas(image: &Image, reinstall: Option<Step>) -> Option<Finding> {
     let (mut topics, mut affected) = (BTreeMap::new(), Vec::new());
     for id in Redundancy::all_lacking(image) {
         let name = &*image.topic_by_id(id.topic)?.name;
@@ -66,7 +69,7 @@ pub(super) fn too_few_replicas(image: &Image) -> Option<Finding> {
     affected.sort();
     let step = match topics.values().max()?.saturating_sub(image.live_nodes().count()) {
         0 => Step::wait_after("let the new replicas catch up"),
-        brokers => reinstall(image)
+        brokers => reinstall
             .unwrap_or_else(|| Step::wait_after(&format!("start {brokers} more broker(s)"))),
     };
     let message = format!(

@@ -17,7 +17,7 @@ use cluster::{
 };
 use context::{Images, Router, ShardContext, Sharded};
 use futures_util::future::LocalBoxFuture;
-use metadata::{FormatVersion, Image, METADATA_SHARD, MetadataRecord, NodeId, UncleanRecord};
+use metadata::{FormatVersion, Image, METADATA_SHARD, MetadataRecord, NodeId, RedundancyRecord, UncleanRecord};
 use runtime::task::compute;
 use runtime::time::wall_clock_ms;
 use serde::Deserialize;
@@ -61,6 +61,10 @@ impl PreparedRecovery {
         let this = self.clone();
         move |image| {
             let mut change = recover(image, &this.lost, &this.plan.elections);
+            if change.response.is_ok() && this.voters_intended > image.redundancy.voters() {
+                let count = u16::try_from(this.voters_intended).unwrap_or(u16::MAX);
+                change.records.push(MetadataRecord::Redundancy(RedundancyRecord::Voters { count }));
+            }
             if change.response.is_ok() && image.format_version() >= FormatVersion::V14 {
                 let lost = this.lost_offsets(image).into_iter();
                 change.records.extend(lost.map(MetadataRecord::Unclean));
@@ -167,6 +171,7 @@ impl LostNodes {
     async fn with_progress(&self, mut report: Value) -> Value {
         let (voters, intended) = (self.vacancies.current(), self.vacancies.intended());
         let now = self.images.current();
+        report["seed"] = self.vacancies.missing_seed().into();
         compute(move || {
             add_progress(&mut report, &now, &voters, intended);
             report

@@ -27,6 +27,7 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 
 use super::calls::{RebuildQuorum, peer};
+use super::survey::directories;
 use crate::lost_nodes::{LostNodes, RecoveryOptions};
 
 const REQUEST_FILE: &str = ".millrace/recovery-request";
@@ -135,18 +136,24 @@ impl RequestFiles {
         Ok(report)
     }
 
-    async fn execute(&self, options: RecoveryOptions, token: u64) -> Outcome {
+    async fn execute(&self, mut options: RecoveryOptions, token: u64) -> Outcome {
         let is_meant = |it: &Offer| {
             it.token == token && it.options == options && it.at.elapsed() < TOKEN_LIFETIME
         };
         let offer = self.offer.take().filter(is_meant);
         let Offer { voter, .. } = offer.ok_or("the plan has expired; repeat the command")?;
         let Some(voter) = voter else { return self.recover(&options, true).await };
+        let given_up = directories(&self.writer.latest(), &options.lost_nodes);
         let call = RebuildQuorum(options.lost_nodes.clone());
         let response = self.peers.call(peer(voter), call, REBUILD_TIMEOUT).await;
         response.ok_or(RecoveryError::Silent { node: voter.0 })??;
         let deadline = Instant::now() + REJOIN_TIMEOUT;
         loop {
+            // An empty node has its id back already if no partition had a replica under it.
+            let now = directories(&self.writer.latest(), &options.lost_nodes);
+            for (node, _) in given_up.difference(&now) {
+                options.lost_nodes.remove(node);
+            }
             match self.recover(&options, true).await {
                 Ok(report) => return Ok(report),
                 Err(error) if Instant::now() >= deadline => {

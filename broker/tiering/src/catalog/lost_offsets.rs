@@ -6,7 +6,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use context::Sharded;
-use metadata::METADATA_SHARD;
+use metadata::{Image, METADATA_SHARD};
 use remote_log::{CatalogGroup, Manifest, ManifestName, PointStore, StoreError};
 
 use super::error::CustodyError;
@@ -49,6 +49,12 @@ pub async fn stored_groups(
         Ok(all)
     };
     shard.on(METADATA_SHARD, read_all).await
+}
+
+/// The restore points that a pending restore would read. They must not be thinned out.
+pub(super) fn needed_points(image: &Image, names: &[ManifestName]) -> Vec<ManifestName> {
+    let last = |(_, until_ms)| names.iter().rfind(|name| name.time_ms <= until_ms).copied();
+    image.unclean.lost_offsets.partitions().filter_map(last).collect()
 }
 
 /// An earlier point stands in for a corrupt one: groups then repeat more, and still skip nothing.

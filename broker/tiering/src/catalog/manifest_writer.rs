@@ -17,6 +17,7 @@ use super::census::{Census, Reports};
 use super::contents;
 use super::deleted_topics::DeletedTopics;
 use super::error::CustodyError;
+use super::lost_offsets::needed_points;
 use super::steward::Steward;
 use super::stored_manifests::{Newest, StoredManifests};
 use crate::bucket::Bucket;
@@ -75,6 +76,7 @@ impl ManifestWriter {
         let deleted = self.topics.with_uploads(bucket, &image, &previous, time_ms).await?;
         let mut manifest =
             Manifest { catalog: contents::topics(&image).await, deleted, ..Manifest::default() };
+        let needed = needed_points(&image, listing.names());
         let is_requested = demand >= ManifestDemand::Requested;
         let reusable = newest.filter(|it| !is_requested && Some(it) == listing.names().last());
         let build = move || {
@@ -100,7 +102,8 @@ impl ManifestWriter {
         }
         if demand == ManifestDemand::Available && !bucket.defers_deletions() {
             let now_ms = self.steward.shard.node.clock.expiry_ms();
-            let obsolete = listing.obsolete(now_ms, self.topics.retention_ms());
+            let mut obsolete = listing.obsolete(now_ms, self.topics.retention_ms());
+            obsolete.retain(|name| !needed.contains(name));
             let dirs = obsolete.iter().take(DELETIONS_MAX).map(|name| name.dir(layout));
             bucket.delete_dirs(&Vec::from_iter(dirs)).await?;
         }

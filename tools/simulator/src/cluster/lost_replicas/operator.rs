@@ -40,7 +40,7 @@ pub async fn voters(client: &mut Client) -> Vec<usize> {
 pub async fn ask(client: &mut Client, lost: &[usize], executes: bool) -> (i16, Value) {
     let lost_nodes = lost.iter().map(|node| *node as i32 + 1).collect();
     let request =
-        Recovery { lost_nodes, executes, recreates_empty: true, ..Recovery::default() }.request();
+        Recovery { lost_nodes, executes, recreates_empty: true }.request();
     let response = client.send_to_any(&request).await;
     let report = recovery::report(&response).expect("every node knows the request");
     (response.error_code, serde_json::from_slice(report).expect("the report is JSON"))

@@ -72,9 +72,10 @@ impl LostOffsets {
         )?;
         let pending: Vec<Value> = serde_json::from_value(report["partitions"].take())?;
         if pending.iter().any(|it| it["point_ms"].is_null()) && !selection.allow_data_loss {
-            return Err("nothing was changed: the store has no restore point from before the \
-                        recovery; to give up those offsets, repeat with --allow-data-loss"
-                .into());
+            let no_point = "the store has no restore point from before the recovery";
+            let cause = report["store_error"].as_str().unwrap_or(no_point);
+            let remedy = "to give up those offsets, repeat with --allow-data-loss";
+            return Err(format!("nothing was changed: {cause}; {remedy}").into());
         }
         if let Some(ms) = pending.iter().filter_map(|it| it["point_ms"].as_i64()).min() {
             cli::note(&format!("groups continue at the restore point {}", cli::show_time(ms)));
