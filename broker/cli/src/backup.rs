@@ -245,7 +245,8 @@ fn now(connect: &Connect, selected: &[String], timeout: Duration) -> Result<()> 
 
 fn purge(connect: &Connect, topic: &str, all: bool) -> Result<()> {
     let mut client = connect.client()?;
-    let deleted = backup_points::count_deleted(&mut client, topic)?;
+    let deleted = backup_points::count_deleted(&mut client, topic)?
+        + usize::from(crate::deletions::is_uploading(&mut client, topic)?);
     let exists = BackupSurvey::new(&mut client)?.topics.contains_key(topic);
     let subject = match (deleted, exists) {
         (0, false) => bail!(
@@ -351,11 +352,11 @@ fn upload(
                 pending.push(format!("{topic}-{index} has no leader"));
                 continue;
             };
-            if report.mode != BackupMode::None && report.upload_end() < Some(end) {
+            if report.backup.mode != BackupMode::None && report.upload_end() < Some(end) {
                 requests.entry(*node).or_default().push((topic.as_str(), index, end));
-                pending.push(match report.stable_end < end {
+                pending.push(match report.backup.stable_end < end {
                     true => format!("an open transaction holds back {topic}-{index}"),
-                    false if report.uploaded_end.is_none() => {
+                    false if report.upload_end().is_none() => {
                         format!("the leader of {topic}-{index} has not checked the store")
                     }
                     false => format!("{topic}-{index} is not uploaded up to offset {end}"),

@@ -4,6 +4,24 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use client::{BackupMode, Client, ClientError, NodeBackups, PartitionBackup, UploadLoss};
 
+/// What a leader reports about a partition.
+#[derive(Clone)]
+pub(crate) struct Report {
+    pub backup: PartitionBackup,
+    pub loss: Option<UploadLoss>,
+}
+
+impl Report {
+    /// The offset at which the next upload begins; `None` until the leader has read the store.
+    pub fn upload_end(&self) -> Option<i64> {
+        self.loss.map(|it| it.upload_end).or(self.backup.uploaded_end)
+    }
+
+    fn lacking_offsets(&self) -> Option<i64> {
+        Some(self.backup.end - self.upload_end()? + self.loss.map_or(0, |it| it.offsets))
+    }
+}
+
 /// What a restore would lack of some partitions. A figure is `None` unless it is known for all.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct BackupLag {
@@ -13,10 +31,10 @@ pub struct BackupLag {
 }
 
 impl BackupLag {
-    fn of<'a>(reports: impl Iterator<Item = Option<&'a PartitionBackup>> + Clone) -> BackupLag {
+    fn of<'a>(reports: impl Iterator<Item = Option<&'a Report>> + Clone) -> BackupLag {
         BackupLag {
             offsets: reports.clone().map(|it| it?.lacking_offsets()).sum(),
-            age_ms: reports.map(|it| it?.age_ms).reduce(|a, b| Some(a?.max(b?))).flatten(),
+            age_ms: reports.map(|it| it?.backup.age_ms).reduce(|a, b| Some(a?.max(b?))).flatten(),
         }
     }
 }
@@ -24,7 +42,7 @@ impl BackupLag {
 /// The reports of the nodes that have responded.
 pub struct BackupSurvey {
     /// For each partition of each topic that is not internal, its leader and that node's report.
-    pub(crate) topics: BTreeMap<String, Vec<Option<(i32, PartitionBackup)>>>,
+    pub(crate) topics: BTreeMap<String, Vec<Option<(i32, Report)>>>,
     /// The fingerprint of each node's key.
     pub(crate) keys: BTreeMap<i32, Option<String>>,
 }
@@ -38,14 +56,14 @@ impl BackupSurvey {
     }
 
     pub fn add(&mut self, node: i32, report: NodeBackups) {
-        self.keys.insert(node, report.key_fingerprint);
-        for it in report.partitions {
+        self.keys.insert(node, report.key_fingerprint.clone());
+        for it in &report.partitions {
             let topic = self.topics.get_mut(&it.topic);
             // A deposed leader may not know it yet.
             if let Some(slot) = topic.and_then(|topic| topic.get_mut(it.index as usize))
-                && slot.as_ref().is_none_or(|(_, other)| other.end < it.end)
+                && slot.as_ref().is_none_or(|(_, other)| other.backup.end < it.end)
             {
-                *slot = Some((node, it));
+                *slot = Some((node, Report { backup: it.clone(), loss: report.loss(it) }));
             }
         }
     }
@@ -62,24 +80,25 @@ impl BackupSurvey {
     pub fn nodes(&self) -> impl Iterator<Item = (i32, usize, BackupLag)> {
         self.keys.keys().map(|node| {
             let all = self.topics.values().flatten().flatten();
-            let own = all.filter(|(leader, it)| leader == node && it.mode != BackupMode::None);
+            let own =
+                all.filter(|(leader, it)| leader == node && it.backup.mode != BackupMode::None);
             (*node, own.clone().count(), BackupLag::of(own.map(|(_, report)| Some(report))))
         })
     }
 
     /// `None` if no partition of the topic has reported.
     pub(crate) fn mode(&self, topic: &str) -> Option<BackupMode> {
-        self.topics.get(topic)?.iter().flatten().map(|(_, it)| it.mode).max()
+        self.topics.get(topic)?.iter().flatten().map(|(_, it)| it.backup.mode).max()
     }
 
     /// The partitions whose uploads lack offsets that no further upload supplies.
     pub(crate) fn losses(&self) -> impl Iterator<Item = (&PartitionBackup, UploadLoss)> {
-        self.topics.values().flatten().flatten().filter_map(|(_, it)| Some((it, it.loss?)))
+        self.topics.values().flatten().flatten().filter_map(|(_, it)| Some((&it.backup, it.loss?)))
     }
 
     /// The topics of which a leader has yet to read the store.
     pub(crate) fn unchecked(&self) -> BTreeSet<String> {
-        let is_pending = |(_, report): &(i32, PartitionBackup)| report.uploaded_end.is_none();
+        let is_pending = |(_, report): &(i32, Report)| report.upload_end().is_none();
         let topics = self.topics.iter().filter(|(_, all)| all.iter().flatten().any(is_pending));
         topics.map(|(name, _)| name.clone()).collect()
     }

@@ -50,21 +50,31 @@ fn wait(
 ) -> Result<Vec<TopicDeletion>, ClientError> {
     let mut report_at = Instant::now();
     loop {
-        let Some(node) = client.live_nodes()?.first().map(|it| it.id) else {
-            return Ok(Vec::new());
-        };
-        let mut deletions = RemoteStore::of(client).deletions(node)?;
+        let mut deletions = fetch(client)?;
         deletions.retain(&is_selected);
         let Some(waiting) = deletions.iter().find(|it| it.loss.is_none()) else {
             return Ok(deletions);
         };
         if Instant::now() >= report_at {
+            let topic = &waiting.topic;
             output::note(&format!(
-                "waiting: the deleted topic {} is still being uploaded",
-                waiting.topic
+                "waiting: the deleted topic {topic} is still being uploaded; `millrace backup purge \
+                 {topic}` ends that, and erases its backup"
             ));
             report_at = Instant::now() + REPORT_INTERVAL;
         }
         std::thread::sleep(POLL_INTERVAL);
+    }
+}
+
+/// Whether a deleted topic of this name is still being uploaded.
+pub(crate) fn is_uploading(client: &mut Client, topic: &str) -> Result<bool, ClientError> {
+    Ok(fetch(client)?.iter().any(|it| it.topic == topic && it.loss.is_none()))
+}
+
+fn fetch(client: &mut Client) -> Result<Vec<TopicDeletion>, ClientError> {
+    match client.live_nodes()?.first() {
+        Some(node) => RemoteStore::of(client).deletions(node.id),
+        None => Ok(Vec::new()),
     }
 }

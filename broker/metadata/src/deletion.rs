@@ -44,6 +44,16 @@ impl Topic {
 }
 
 impl Image {
+    /// The topic of that name, unless it is being deleted.
+    pub fn visible_topic(&self, name: &str) -> Option<&Arc<Topic>> {
+        self.topic(name).filter(|it| it.is_visible())
+    }
+
+    /// The topics that are not being deleted, by name.
+    pub fn visible_topics(&self) -> impl Iterator<Item = &Arc<Topic>> {
+        self.topics().filter(|it| it.is_visible())
+    }
+
     /// Whether a deletion of the topic has to upload it first.
     pub fn uploads_before_deletion(&self, topic: &Topic) -> bool {
         topic.config.tiering.is_uploaded()

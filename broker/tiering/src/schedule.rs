@@ -28,6 +28,8 @@ pub(crate) struct Schedule {
     pub is_running: Cell<bool>,
     /// When an upload of this shard last wrote a part.
     pub part_written_at: Cell<Option<Instant>>,
+    /// The uploads that wait for the limit on their rate.
+    pub throttled: Cell<usize>,
 }
 
 impl Schedule {

@@ -320,7 +320,9 @@ impl Upload<'_> {
         drop(planned);
         let transfer = uploader.window.begin(bytes);
         let rate = || uploader.images.settings().remote.copy_bytes_per_second / shard.count as u64;
+        uploader.schedule.throttled.update(|count| count + 1);
         uploader.throttle.admit(bytes, rate).await;
+        uploader.schedule.throttled.update(|count| count - 1);
         let (writer, key) = (self.writer.clone(), self.index.name.part_key(&self.dir, self.part));
         let (schedule, id) = (uploader.schedule.clone(), self.partition.id);
         let (leader_epoch, end) = (self.index.name.leader_epoch, self.offset);

@@ -1,5 +1,6 @@
 //! The object store of tiered storage. Only Millrace serves these requests.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use protocol::StrBytes;
@@ -33,6 +34,14 @@ pub struct NodeBackups {
     pub partitions: Vec<PartitionBackup>,
     /// Identifies the key with which it encrypts secrets; without one, it uploads none.
     pub key_fingerprint: Option<String>,
+    losses: BTreeMap<(String, i32), UploadLoss>,
+}
+
+impl NodeBackups {
+    /// The offsets that the uploads of one of its partitions lack before their end.
+    pub fn loss(&self, partition: &PartitionBackup) -> Option<UploadLoss> {
+        self.losses.get(&(partition.topic.clone(), partition.index)).copied()
+    }
 }
 
 /// What the store offers to a restore.
@@ -100,7 +109,12 @@ impl<'a> RemoteStore<'a> {
         let mut backups = NodeBackups::default();
         for (key, value) in self.describe(node, BACKUP, keys, "backups")? {
             match key.as_str() {
-                PARTITION => backups.partitions.extend(PartitionBackup::parse(&value)),
+                PARTITION => {
+                    let Some(it) = PartitionBackup::parse(&value) else { continue };
+                    let keyed = |loss| ((it.topic.clone(), it.index), loss);
+                    backups.losses.extend(UploadLoss::parse(&value).map(keyed));
+                    backups.partitions.push(it);
+                }
                 KEY_FINGERPRINT => backups.key_fingerprint = Some(value),
                 _ => {}
             }

@@ -115,32 +115,9 @@ pub struct PartitionBackup {
     pub end: i64,
     /// The age of the oldest record that a restore would lack, or 0; `None` without uploads.
     pub age_ms: Option<i64>,
-    /// Set if the uploads lack offsets before their end.
-    pub loss: Option<UploadLoss>,
-}
-
-/// The offsets that a partition's uploads have left out, or that the store has lost for good.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct UploadLoss {
-    /// Their number.
-    pub offsets: i64,
-    /// The end of the uploads, which continue after them.
-    pub upload_end: i64,
-    /// The offset after the last of them, if the partition may be trimmed.
-    pub trim_offset: Option<i64>,
 }
 
 impl PartitionBackup {
-    /// The offset at which the next upload begins; `None` until the leader has read the store.
-    pub fn upload_end(&self) -> Option<i64> {
-        self.loss.map(|it| it.upload_end).or(self.uploaded_end)
-    }
-
-    /// The number of offsets that a restore would lack; `None` until the leader has read the store.
-    pub fn lacking_offsets(&self) -> Option<i64> {
-        Some(self.end - self.upload_end()? + self.loss.map_or(0, |it| it.offsets))
-    }
-
     /// The inverse of `to_string`. Further fields are ignored.
     pub fn parse(text: &str) -> Option<PartitionBackup> {
         let mut fields = text.split(' ');
@@ -152,24 +129,43 @@ impl PartitionBackup {
         let known = |value: i64| (value >= 0).then_some(value);
         let (uploaded_end, stable_end, end, age_ms) =
             (known(number()?), number()?, number()?, known(number()?));
-        let mut loss = || {
-            let (offsets, upload_end) = (number().filter(|it| *it > 0)?, number()?);
-            Some(UploadLoss { offsets, upload_end, trim_offset: known(number()?) })
-        };
-        let loss = loss();
-        Some(PartitionBackup { topic, index, mode, uploaded_end, stable_end, end, age_ms, loss })
+        Some(PartitionBackup { topic, index, mode, uploaded_end, stable_end, end, age_ms })
     }
 }
 
 impl fmt::Display for PartitionBackup {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let PartitionBackup { topic, index, mode, uploaded_end, stable_end, end, age_ms, loss } =
-            self;
+        let PartitionBackup { topic, index, mode, uploaded_end, stable_end, end, age_ms } = self;
         let (uploaded_end, age_ms) = (uploaded_end.unwrap_or(-1), age_ms.unwrap_or(-1));
-        write!(f, "{topic} {index} {} {uploaded_end} {stable_end} {end} {age_ms}", mode.name())?;
-        loss.map_or(Ok(()), |it| {
-            write!(f, " {} {} {}", it.offsets, it.upload_end, it.trim_offset.unwrap_or(-1))
-        })
+        write!(f, "{topic} {index} {} {uploaded_end} {stable_end} {end} {age_ms}", mode.name())
+    }
+}
+
+/// The offsets that a partition's uploads have left out, or that the store has lost for good. Its
+/// text follows that of the [`PartitionBackup`], after a blank.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct UploadLoss {
+    /// Their number.
+    pub offsets: i64,
+    /// The end of the uploads, which continue after them.
+    pub upload_end: i64,
+    /// The offset after the last of them, if the partition may be trimmed.
+    pub trim_offset: Option<i64>,
+}
+
+impl UploadLoss {
+    /// The loss in the description of a partition, if it has one. Further fields are ignored.
+    pub fn parse(partition: &str) -> Option<UploadLoss> {
+        const BACKUP_FIELDS: usize = 7;
+        let mut numbers = partition.split(' ').skip(BACKUP_FIELDS).map(|it| it.parse::<i64>().ok());
+        let (offsets, upload_end) = (numbers.next()?.filter(|it| *it > 0)?, numbers.next()??);
+        Some(UploadLoss { offsets, upload_end, trim_offset: numbers.next()?.filter(|it| *it >= 0) })
+    }
+}
+
+impl fmt::Display for UploadLoss {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{} {} {}", self.offsets, self.upload_end, self.trim_offset.unwrap_or(-1))
     }
 }
 
@@ -385,8 +381,10 @@ mod tests {
         let text = "t 00000000-0000-0000-0000-000000000001 loss=a b";
         assert_eq!(TopicDeletion::parse(text).unwrap().to_string(), text);
         let text = "t 1 tiered 2 9 9 -1 3 8 5";
-        let backup = PartitionBackup::parse(text).unwrap();
-        assert_eq!((backup.to_string().as_str(), backup.lacking_offsets()), (text, Some(4)));
+        let (backup, loss) =
+            (PartitionBackup::parse(text).unwrap(), UploadLoss::parse(text).unwrap());
+        assert_eq!(format!("{backup} {loss}"), text);
+        assert_eq!(UploadLoss::parse(&backup.to_string()), None);
     }
 
     #[test]

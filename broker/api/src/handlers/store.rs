@@ -167,9 +167,8 @@ async fn backups(
             Destination::Tier => BackupMode::Tiered,
             Destination::Backup => BackupMode::Backup,
         };
-        let backup =
-            PartitionBackup { topic, index, mode, uploaded_end, stable_end, end, age_ms, loss };
-        (PARTITION, backup.to_string())
+        let backup = PartitionBackup { topic, index, mode, uploaded_end, stable_end, end, age_ms };
+        (PARTITION, loss.map_or_else(|| backup.to_string(), |loss| format!("{backup} {loss}")))
     };
     let key = catalog.key_fingerprint().map(|it| (KEY_FINGERPRINT, it));
     backup_statuses(catalog, audit).await.into_iter().map(partition).chain(key).collect()

@@ -98,8 +98,7 @@ impl MetadataView<'_> {
         name: &str,
     ) -> Result<AuthorizedTopic<'_>, TopicError> {
         self.authorize_topic(operation, name, ()).map_err(|_| TopicError::Denied)?;
-        let topic = self.image.topic(name).filter(|it| it.is_visible());
-        Ok(self.wrap(topic.ok_or(TopicError::UnknownName)?))
+        Ok(self.wrap(self.image.visible_topic(name).ok_or(TopicError::UnknownName)?))
     }
 
     /// The topic with this id. Ids are not secret, so an unknown one is reported to anyone.

@@ -28,11 +28,6 @@ const CACHED_PARTITIONS_MIN: usize = 32;
 /// Fewer cached bytes are copied, which is cheaper than another segment to write.
 const ATTACHED_BYTES_MIN: usize = 768;
 
-/// The topics in the list of all topics.
-fn listed(image: &Image) -> impl Iterator<Item = &Topic> {
-    image.topics().map(|topic| &**topic).filter(|topic| topic.is_visible())
-}
-
 /// A list under construction.
 pub struct TopicList<'a> {
     ctx: &'a RequestContext,
@@ -73,7 +68,7 @@ impl<'a> TopicList<'a> {
         let version_min = ctx.shard.image().version;
         let encode = async || {
             let image = ctx.shard.image();
-            encoder.encode(&image, listed(&image), usual).await
+            encoder.encode(&image, image.visible_topics().map(|topic| &**topic), usual).await
         };
         let (cache, is_usable) =
             (&ctx.shard.metadata_cache, |it: &Image| it.version >= version_min);
@@ -90,7 +85,7 @@ impl<'a> TopicList<'a> {
     async fn push_visible(&mut self, all: &EncodedTopics) {
         let (writer, usual) = (self.encoder.writer, self.operations(OperationSet::ALL));
         let mut run = 0..0;
-        for (topic, &EncodedTopic { end, error }) in listed(&all.image).zip(&all.topics) {
+        for (topic, &EncodedTopic { end, error }) in all.image.visible_topics().zip(&all.topics) {
             yield_if_slice_used().await;
             self.reserve_if_large().await;
             let permitted = self.ctx.permitted(&all.image, Resource::topic(&topic.name));

@@ -49,7 +49,7 @@ pub(super) struct GroupCall<'a> {
 pub(super) fn matching_topics(user: &User, image: &Image, pattern: &str) -> Result<Vec<String>> {
     let invalid = |error| unprocessable(format!("topic_pattern cannot be used: {error}"));
     let (mut regex, mut topics) = (TopicRegex::compile(pattern).map_err(invalid)?, Vec::new());
-    for topic in image.topics().filter(|it| !it.internal && user.may_read(&it.name)) {
+    for topic in image.visible_topics().filter(|it| !it.internal && user.may_read(&it.name)) {
         if regex.is_match(&topic.name).map_err(invalid)? {
             topics.push(topic.name.to_string());
         }

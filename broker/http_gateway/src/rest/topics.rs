@@ -47,7 +47,7 @@ pub(super) async fn list(call: &Arc<Call>) -> Result<Response> {
     call.blocking(|call| {
         let (broker, image) = (&call.user.gateway.broker, call.user.image()?);
         let names: Vec<&str> = image
-            .topics()
+            .visible_topics()
             .filter(|topic| !topic.internal)
             .map(|topic| &*topic.name)
             .filter(|name| {
@@ -104,7 +104,8 @@ pub(super) async fn offsets(call: &Call, name: &str, index: i32) -> Result<Respo
 fn find(call: &Call, name: &str) -> Result<(Arc<Image>, Arc<Topic>)> {
     call.user.authorize(Operation::Describe, Resource::topic(name))?;
     let image = call.user.image()?;
-    let topic = image.topic(name).cloned().ok_or_else(|| GatewayError::NoTopic(name.to_owned()))?;
+    let topic =
+        image.visible_topic(name).cloned().ok_or_else(|| GatewayError::NoTopic(name.to_owned()))?;
     Ok((image, topic))
 }
 

@@ -13,6 +13,8 @@ use crate::node::requests::name;
 use crate::node::{Node, eventually};
 use crate::share_groups::transactions::Producer;
 
+const RATE_KEY: &str = "remote.log.manager.copy.max.bytes.per.second";
+
 /// A site that keeps the uploads of deleted topics.
 fn site() -> Site {
     let mut site = Site::new();
@@ -121,4 +123,54 @@ fn a_deletion_succeeds_without_the_store_and_every_report_names_the_loss() {
     let output = succeeds(&node, &["restore", &site.url(), "--topic", "t"]);
     assert!(output.contains(LOSS), "{output}");
     assert_eq!(read(&node.address), [0, 1]);
+}
+
+/// A node whose deletion of `t` needs far longer for its uploads than a stall may last.
+fn throttled(site: &Site) -> Node {
+    let (node, _log) = site.start("own");
+    create(&node, "t", 1, &[RARELY[0], RARELY[1], COLD[1]]);
+    write_and_back_up(&node, 0..1);
+    succeeds(&node, &["cluster", "config", "set", &format!("{RATE_KEY}=1")]);
+    write(&mut node.connect(), 1..30);
+    node
+}
+
+#[test]
+fn a_throttled_upload_outlasts_the_request_and_loses_nothing() {
+    let site = site();
+    let node = throttled(&site);
+    let deleted = node.client().delete_topic_with_report("t").unwrap();
+    assert!(deleted.is_uploading, "{deleted:?}");
+    succeeds(&node, &["cluster", "config", "delete", RATE_KEY]);
+    succeeds(&node, &["restore", &site.url(), "--topic", "t"]);
+    assert_eq!(read(&node.address), Vec::from_iter(0..30));
+}
+
+#[test]
+fn a_purge_ends_the_uploads_of_a_deletion_and_frees_the_name() {
+    let site = site();
+    let node = throttled(&site);
+    begin_deletion(&node);
+    succeeds(&node, &["backup", "purge", "t"]);
+    create(&node, "t", 1, &[]);
+    assert_eq!(read(&node.address), [0; 0]);
+}
+
+#[test]
+fn a_topic_that_was_never_uploaded_is_listed_with_its_loss() {
+    const LOSS: &str = "the newest records of 1 partition(s) may not be uploaded";
+    let site = site();
+    let (node, _log) = site.start("own");
+    create(&node, "other", 1, &RARELY);
+    succeeds(&node, &["backup", "now"]);
+    fs::rename(site.path("bucket"), site.path("away")).unwrap();
+    create(&node, "t", 1, &RARELY);
+    write(&mut node.connect(), 0..2);
+    let output = succeeds(&node, &["topic", "delete", "t"]);
+    assert!(output.contains(LOSS), "{output}");
+    fs::rename(site.path("away"), site.path("bucket")).unwrap();
+    let words = ["backup", "list"];
+    eventually("the loss is listed", || millrace(&node, &words).1.contains(LOSS).then_some(()));
+    let output = succeeds(&node, &["restore", &site.url(), "--topic", "t"]);
+    assert!(output.contains(LOSS), "{output}");
 }

@@ -19,6 +19,7 @@ use super::policy::{Destination, Policy};
 use super::progress::{BackupProgress, Begun, Job};
 use super::survey::confirm_leader;
 use crate::collect::Collector;
+use crate::deletion::LastUploads;
 use crate::schedule::Schedule;
 use crate::upload::{Uploaded, Uploader};
 
@@ -134,6 +135,7 @@ fn choose(
             Generation::new(GenerationName { number, leader_epoch, id: runtime::random::u64() });
         progress.trusted.insert(new.name);
         progress.generations.push(new);
+        progress.last_uploads.iter_mut().for_each(LastUploads::rewind);
         new
     });
     if generation.tip.is_none() {

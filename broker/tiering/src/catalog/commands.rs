@@ -14,6 +14,7 @@ use super::error::CustodyError;
 use super::manifest_writer::ManifestDemand;
 use super::settings::SecretsState;
 use super::writer::CatalogWriter;
+use crate::deletion::end_deletion;
 
 /// How long a description waits for the store.
 const READ_TIMEOUT: Duration = Duration::from_secs(5);
@@ -91,7 +92,8 @@ pub async fn restore_points(
     shard.on(METADATA_SHARD, read).await
 }
 
-/// Deletes the uploads of the deleted topics of this name, if this node is the steward.
+/// Deletes the uploads of the deleted topics of this name, if this node is the steward. That includes
+/// one that is still being uploaded.
 ///
 /// # Errors
 /// [`CustodyError`]; a retry is safe.
@@ -103,6 +105,7 @@ pub async fn purge_deleted_topic(
         if !(there.steward.is_here() && there.steward.catch_up().await) {
             return Err(CustodyError::NotSteward);
         }
+        end_deletion(&there.writer, name.clone()).await.or(Err(CustodyError::Metadata))?;
         let bucket = there.bucket().ok_or(CustodyError::Unused)?;
         there.topics.purge(&bucket, &name).await?;
         // The store may still be full. The next round then drops the topic from the manifest.

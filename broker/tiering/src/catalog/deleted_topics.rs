@@ -10,6 +10,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::rc::Rc;
 use std::time::Duration;
 
+use bytes::Bytes;
 use cluster::MetadataWriter;
 use context::ShardContext;
 use metadata::{FormatVersion, Image, TopicId};
@@ -52,6 +53,8 @@ pub(crate) struct DeletedTopics {
     seen: RefCell<VecDeque<TopicId>>,
     /// The entries of the topics that were deleted just now, which may be too young for any manifest.
     recent: RefCell<VecDeque<(CatalogTopic, Instant)>>,
+    /// The topics whose deletion lost something, once they have had a directory.
+    had_directory: RefCell<BTreeSet<TopicId>>,
     is_check_requested: Cell<bool>,
     /// The topics that are reported.
     unknown: RefCell<BTreeSet<TopicId>>,
@@ -68,6 +71,7 @@ impl DeletedTopics {
             manifests: Rc::default(),
             seen,
             recent: RefCell::default(),
+            had_directory: RefCell::default(),
             is_check_requested,
             unknown,
         }
@@ -153,13 +157,43 @@ impl DeletedTopics {
         if new.is_empty() && deleted.is_empty() {
             return Ok(deleted);
         }
-        let (stored, kept) = list_topics(bucket).await?;
+        let (mut stored, kept) = list_topics(bucket).await?;
+        for topic in new.iter().map(|it| TopicId(it.id)) {
+            yield_if_needed().await;
+            if self.ensure_directory(bucket, image, topic, stored.contains(&topic)).await {
+                stored.insert(topic);
+            }
+        }
         // A directory with a marker may have another history's records.
         for topic in new.into_iter().filter(|it| !kept.contains(&TopicId(it.id))) {
             deleted.entry(topic.id).or_insert(DeletedTopic { topic, deleted_ms: now_ms });
         }
         deleted.retain(|id, _| is_absent(*id) && stored.contains(&TopicId(*id)));
         Ok(deleted)
+    }
+
+    /// Gives a directory to a topic that was deleted before its first upload, so that it is listed
+    /// with that loss. Returns whether the topic has a directory.
+    async fn ensure_directory(
+        &self,
+        bucket: &Bucket,
+        image: &Image,
+        topic: TopicId,
+        exists: bool,
+    ) -> bool {
+        // A second directory would bring back a topic that has expired.
+        if self.had_directory.borrow().contains(&topic) || image.deletion_loss(topic).is_none() {
+            return exists;
+        }
+        let key = Layout::placeholder(&bucket.layout().topic(topic.0));
+        let exists =
+            exists || self.steward.is_here() && bucket.put(&key, vec![Bytes::new()]).await.is_ok();
+        let mut had_directory = self.had_directory.borrow_mut();
+        had_directory.extend(exists.then_some(topic));
+        if had_directory.len() > SEEN_DELETIONS_MAX {
+            had_directory.retain(|it| image.deletion_loss(*it).is_some());
+        }
+        exists
     }
 
     /// The deleted topics that the next manifest would list.

@@ -8,7 +8,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
-use cluster::{Change, Peers};
+use cluster::{Change, ChangeError, MetadataWriter, Peers};
 use config::DeletionStage;
 use context::Images;
 use futures_util::future::join_all;
@@ -191,6 +191,19 @@ impl Deleter {
         };
         let _ = self.steward.writer.change_here(delete).await;
     }
+}
+
+/// Deletes the topic of this name at once, if it is being deleted.
+pub(crate) async fn end_deletion(
+    writer: &Rc<MetadataWriter>,
+    name: String,
+) -> Result<(), ChangeError> {
+    let delete = move |image: &Image| {
+        let topic = image.topic(&name).filter(|it| !it.is_visible());
+        let records = Vec::from_iter(topic.map(|it| MetadataRecord::DeleteTopic { topic: it.id }));
+        Change { records, response: () }
+    };
+    writer.change_here(delete).await
 }
 
 /// An unclean election is a reassignment too, but may bring the partition back.

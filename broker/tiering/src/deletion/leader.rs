@@ -42,6 +42,11 @@ pub(crate) struct LastUploads {
 }
 
 impl LastUploads {
+    /// Notes that a new generation begins at the log start offset.
+    pub fn rewind(&mut self) {
+        self.end = 0;
+    }
+
     /// Notes a written part.
     pub fn reach(&mut self, end: i64, now: Instant) {
         if end > self.end {
@@ -106,22 +111,23 @@ impl FinalUploader {
         let (schedule, image) = (&scheduler.schedule, scheduler.images.current());
         let status = BackupStatus::of(scheduler, partition, &image.topic_by_id(id.topic)?.name);
         let end = partition.state().log_end_offset();
-        let mut advanced_at = schedule.backup(id, leader_epoch, |it| {
-            it.wanted_end = it.wanted_end.max(status.end);
-            it.last_uploads.get_or_insert(LastUploads { end: 0, advanced_at: now }).advanced_at
-        })?;
         let is_done = status.upload_end >= Some(end);
+        let can_upload = status.upload_end < Some(status.stable_end);
+        let is_working = schedule.update(id, |it| {
+            it.retry_at = it.retry_at.min(now + BACKOFF_MIN);
+            can_upload && it.has_job && it.backoff == BACKOFF_MIN
+        })?;
+        // The jobs of a shard share a queue, memory and a rate, so a job advances with the others.
+        let is_throttled = schedule.throttled.get() > 0;
+        let shared = if is_throttled { Some(now) } else { schedule.part_written_at.get() };
+        let advanced_at = schedule.backup(id, leader_epoch, |it| {
+            it.wanted_end = it.wanted_end.max(status.end);
+            let last = it.last_uploads.get_or_insert(LastUploads { end: 0, advanced_at: now });
+            last.advanced_at =
+                shared.into_iter().filter(|_| is_working).fold(last.advanced_at, Ord::max);
+            last.advanced_at
+        })?;
         if !is_done && status.destination != Destination::None {
-            let has_failed = schedule.update(id, |it| {
-                it.retry_at = it.retry_at.min(now + BACKOFF_MIN);
-                it.backoff > BACKOFF_MIN
-            })?;
-            // A job that waits for its turn advances with the jobs ahead of it.
-            if !has_failed && schedule.queue.borrow().contains(&id) {
-                advanced_at =
-                    schedule.part_written_at.get().map_or(advanced_at, |it| it.max(advanced_at));
-            }
-            let can_upload = status.upload_end < Some(status.stable_end);
             scheduler.request_job(partition, can_upload && scheduler.checkpointer.is_settled());
             schedule.move_to_front(id);
         }

@@ -4,7 +4,7 @@
 //! Invariants:
 //! - A leader reports a partition only after a metadata barrier, so no later leader appends to it.
 //! - `DeleteTopic` is committed either after all uploads and a manifest with the final offsets, or
-//!   together with a description of the loss.
+//!   together with a description of the loss, or for an operator who purges the topic.
 //! - The metadata log has all that a new steward needs to continue.
 //!
 //! | file | job |
@@ -17,5 +17,5 @@ mod deleter;
 mod leader;
 mod progress;
 
-pub(crate) use deleter::Deleter;
+pub(crate) use deleter::{Deleter, end_deletion};
 pub(crate) use leader::{FinalUploader, LastUploads};

@@ -111,13 +111,12 @@ pub fn points(call: &Call<'_>) -> Result<Value> {
 
 /// What the store keeps if the topic is deleted; `None` if it keeps nothing.
 pub fn after_deletion(image: &Image, topic: &Topic) -> Option<Value> {
-    let (tiering, values) = (&topic.config.tiering, image.defaults());
+    let tiering = &topic.config.tiering;
     let is_uploaded =
         !topic.internal && (tiering.is_enabled || tiering.backup_interval_ms.is_some());
-    let kept_ms: i64 = values.get("millrace.backup.deleted.retention.ms")?.trim().parse().ok()?;
-    let format = image.format_version();
+    let (kept_ms, format) = (image.defaults().deleted_retention_ms(), image.format_version());
     (has_store(image) && is_uploaded && kept_ms > 0 && format >= FormatVersion::V12)
-        .then(|| json!({ "keptMs": kept_ms, "uploadsFirst": format >= FormatVersion::V14 }))
+        .then(|| json!({ "keptMs": kept_ms, "uploadsFirst": image.uploads_before_deletion(topic) }))
 }
 
 fn has_store(image: &Image) -> bool {

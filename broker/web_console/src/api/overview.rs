@@ -61,7 +61,7 @@ pub fn get(call: &Call<'_>) -> Result<Value> {
         "problems": health.problems,
         "warnings": report.warnings,
         "unmatchedMasks": may_see_configs.then(|| unmatched_masks(&call.console.broker)),
-        "topics": image.topics().filter(|topic| !topic.internal).count(),
+        "topics": image.visible_topics().filter(|topic| !topic.internal).count(),
         "partitions": health.partitions,
         "underReplicated": health.under_replicated_partitions,
         "leaderless": health.offline_partitions,

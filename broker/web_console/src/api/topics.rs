@@ -77,8 +77,9 @@ fn summary(call: &Call<'_>, image: &Image, topic: &Topic, logs: Option<&Logs>) -
 
 pub fn list(call: &Call<'_>) -> Result<Value> {
     let (logs, image) = (logs(call, None), call.image()?);
-    let visible =
-        image.topics().filter(|it| call.allows(Operation::Describe, Resource::topic(&it.name)));
+    let visible = image
+        .visible_topics()
+        .filter(|it| call.allows(Operation::Describe, Resource::topic(&it.name)));
     Ok(visible.map(|topic| summary(call, &image, topic, logs.get(&*topic.name))).collect())
 }
 
@@ -86,7 +87,7 @@ pub fn list(call: &Call<'_>) -> Result<Value> {
 pub fn find<'a>(call: &Call<'_>, image: &'a Image) -> Result<&'a Topic> {
     let name = call.name();
     call.authorize(Operation::Describe, Resource::topic(name))?;
-    let topic = image.topic(name).map(|topic| &**topic);
+    let topic = image.visible_topic(name).map(|topic| &**topic);
     topic.ok_or_else(|| ApiError::NotFound(format!("topic {name} does not exist")))
 }
 

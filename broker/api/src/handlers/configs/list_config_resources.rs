@@ -35,10 +35,7 @@ pub async fn handle(
                 });
                 brokers.map(|(id, _)| id.0.to_string()).collect()
             }
-            TOPIC => {
-                let topics = image.topics().filter(|topic| topic.is_visible());
-                collect_sliced(topics.map(|topic| topic.name.to_string())).await
-            }
+            TOPIC => collect_sliced(image.visible_topics().map(|it| it.name.to_string())).await,
             _ => collect_sliced(stored().filter_map(|resource| name_of(kind, resource))).await,
         };
         let of_kind = Listed::default().with_resource_type(kind);

@@ -26,7 +26,7 @@ pub(super) fn guard(kind: i8, name: &str) -> Resource<'_> {
 
 /// A live topic by name.
 pub(super) fn topic<'a>(image: &'a Image, name: &str) -> Result<&'a Topic, ApiError> {
-    match image.topic(name).filter(|it| it.is_visible()) {
+    match image.visible_topic(name) {
         Some(topic) => Ok(topic),
         None if is_valid_name(name) => Err(ApiError::new(
             ErrorCode::UnknownTopicOrPartition,

@@ -112,7 +112,7 @@ fn decide(image: &Image, resources: &[AlterConfigsResource]) -> Outcome<Vec<Meta
         next = next.max(next_producer_id.ok_or_else(usage)?);
         let unknown =
             || ApiError::new(ErrorCode::UnknownTopicOrPartition, "A topic does not exist.");
-        let topic = image.topic(&resource.resource_name).ok_or_else(unknown)?;
+        let topic = image.visible_topic(&resource.resource_name).ok_or_else(unknown)?;
         match topic.origin.as_deref().filter(|origin| origin.writer == MirrorWriter::Client) {
             Some(origin) if origin.is_read_only => {
                 records.push(MetadataRecord::Origin(OriginRecord::Promote { topic: topic.id }));

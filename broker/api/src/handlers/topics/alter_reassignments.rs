@@ -186,7 +186,7 @@ fn plan(
     allow_other_factor: bool,
 ) -> Result<(PartitionId, Plan), ApiError> {
     let unknown = |message| ApiError::new(ErrorCode::UnknownTopicOrPartition, message);
-    let topic = image.topic(name);
+    let topic = image.visible_topic(name);
     let topic = topic.ok_or_else(|| {
         unknown(format!("Unable to find a topic named {}.", super::echoed_name(name)))
     })?;

@@ -114,7 +114,7 @@ fn plan<'a>(
     requested: &CreatePartitionsTopic,
     room: &mut usize,
 ) -> Result<(&'a Topic, Vec<PartitionRecord>), ApiError> {
-    let topic = image.topic(&requested.name).filter(|it| it.is_visible()).ok_or_else(|| {
+    let topic = image.visible_topic(&requested.name).ok_or_else(|| {
         ApiError::new(
             ErrorCode::UnknownTopicOrPartition,
             "This server does not host this topic-partition.",

@@ -68,7 +68,7 @@ pub(super) fn check_collision(image: &Image, name: &str) -> Result<(), ApiError>
 /// and thousands of topics may share a first word.
 fn colliding<'a>(image: &'a Image, begin: &str, rest: &str) -> Option<&'a Topic> {
     let Some((word, rest)) = rest.split_once(['.', '_']) else {
-        return image.topic(&format!("{begin}{rest}")).map(|topic| &**topic);
+        return image.visible_topic(&format!("{begin}{rest}")).map(|topic| &**topic);
     };
     ['.', '_'].into_iter().find_map(|separator| {
         let begin = format!("{begin}{word}{separator}");

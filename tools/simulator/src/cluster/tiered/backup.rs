@@ -15,6 +15,7 @@ use protocol::messages::incremental_alter_configs_request::{
 use protocol::messages::{DescribeConfigsRequest, IncrementalAlterConfigsRequest};
 use protocol::store::{
     BACKUP, CATALOG, CHECKED_WITHIN, OPERATION, PARTITION, PartitionBackup, RESOURCE_TYPE, STEWARD,
+    UploadLoss,
 };
 use record::{BatchHeader, EndTxnMarker};
 use remote_archive::{ArchiveError, PointInTime};
@@ -108,9 +109,17 @@ pub async fn upload(client: &mut Client, at: &TopicPartition, checks: bool) -> i
         let results =
             client.send_request(leader, &describe).await.map(|it| it.results).unwrap_or_default();
         let entries = results.iter().flat_map(|it| &it.configs);
-        let mut backups = entries.filter_map(|it| PartitionBackup::parse(it.value.as_deref()?));
+        // Uploads go on after records that no replica can read.
+        let parse = |text: &str| {
+            let (it, loss) = (PartitionBackup::parse(text)?, UploadLoss::parse(text));
+            Some(PartitionBackup {
+                uploaded_end: loss.map(|it| it.upload_end).or(it.uploaded_end),
+                ..it
+            })
+        };
+        let mut backups = entries.filter_map(|it| parse(it.value.as_deref()?));
         let own = backups.find(|it| (&it.topic, it.index) == (&at.0, at.1));
-        if own.as_ref().is_some_and(|it| it.upload_end() >= Some(end))
+        if own.as_ref().is_some_and(|it| it.uploaded_end >= Some(end))
             && alter(client, leader, (RESOURCE_TYPE, ""), &[(OPERATION, CATALOG)]).await
             && on_steward(client, &[(OPERATION, CATALOG), (STEWARD, "true")]).await
         {
