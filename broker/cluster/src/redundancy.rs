@@ -38,9 +38,11 @@ pub(crate) fn missing_seed(shard: &ShardContext, image: &Image) -> Option<String
         Some(Endpoint { host: host.to_string(), port: *port })
     };
     let (seeds, servers) = (seeds(shard), &shard.node.config.quorum.bootstrap);
-    let is_seed = |node| seeds.contains(node) || address(node).is_some_and(|it| servers.contains(&it));
+    let is_seed =
+        |node| seeds.contains(node) || address(node).is_some_and(|it| servers.contains(&it));
     // Without listed voters, an empty node forms no cluster, and logs what it waits for.
-    let is_found = seeds.is_empty() || image.nodes.keys().any(|it| image.is_live(*it) && is_seed(it));
+    let is_found =
+        seeds.is_empty() || image.nodes.keys().any(|it| image.is_live(*it) && is_seed(it));
     address(&image.node).filter(|_| !is_found).map(|it| it.to_string())
 }
 

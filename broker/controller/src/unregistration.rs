@@ -8,7 +8,9 @@
 //! As in Kafka, a node that is only unregistered may register again. `millrace cluster remove` also
 //! bars its directory.
 
-use metadata::{FormatVersion, Image, MetadataRecord, NodeId, PartitionId, RedundancyRecord, UncleanRecord};
+use metadata::{
+    FormatVersion, Image, MetadataRecord, NodeId, PartitionId, RedundancyRecord, UncleanRecord,
+};
 
 use crate::Change;
 

@@ -155,9 +155,7 @@ impl Image {
         }
         let known = self.nodes.get(&id).and_then(|node| node.peering.as_ref());
         if known.is_some_and(|known| known.directory != directory) {
-            return Err(format!(
-                "node.id={node} is used by a node with another data directory"
-            ));
+            return Err(format!("node.id={node} is used by a node with another data directory"));
         }
         let replicas = self.replicas_on(id);
         if self.removed.get(&id).is_some_and(|removed| !removed.had(directory)) && replicas > 0 {

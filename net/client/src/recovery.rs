@@ -3,8 +3,8 @@
 use crate::client::Client;
 use crate::error::ClientError;
 use protocol::messages::ElectLeadersRequest;
-pub use protocol::recovery::{Recovery, RecoveryFlags};
 use protocol::recovery::RestoredOffsets;
+pub use protocol::recovery::{Recovery, RecoveryFlags};
 
 impl Client {
     /// Plans or executes a recovery. Returns the error code and the report as JSON, whose fields

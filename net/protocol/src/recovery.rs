@@ -156,8 +156,7 @@ mod tests {
 
     #[test]
     fn the_field_keeps_its_bytes() {
-        let recovery =
-            Recovery { lost_nodes: vec![4, 5], executes: false, recreates_empty: true };
+        let recovery = Recovery { lost_nodes: vec![4, 5], executes: false, recreates_empty: true };
         let request = recovery.request();
         assert_eq!(request.unknown_tagged_fields[&TAG][..], [2, 3, 0, 0, 0, 4, 0, 0, 0, 5]);
         assert_eq!(Recovery::of(&request).unwrap(), Some(recovery));

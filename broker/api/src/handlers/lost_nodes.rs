@@ -27,7 +27,11 @@ const NEEDS_REBUILD: &str = "the metadata quorum has lost its majority; run `mil
 type Failure = (ErrorCode, String);
 type Outcome = Result<(ErrorCode, Value), Failure>;
 
-pub(super) async fn handle(cluster: &Cluster<'_>, recovery: Recovery, flags: RecoveryFlags) -> ElectLeadersResponse {
+pub(super) async fn handle(
+    cluster: &Cluster<'_>,
+    recovery: Recovery,
+    flags: RecoveryFlags,
+) -> ElectLeadersResponse {
     respond(recover(cluster, recovery, flags).await).await
 }
 
@@ -62,7 +66,8 @@ async fn recover(cluster: &Cluster<'_>, recovery: Recovery, flags: RecoveryFlags
         plan["error"] = NEEDS_REBUILD.into();
         return Ok((ErrorCode::NotController, plan));
     }
-    let (Recovery { executes, recreates_empty, .. }, is_without_store) = (recovery, flags.is_without_store);
+    let (Recovery { executes, recreates_empty, .. }, is_without_store) =
+        (recovery, flags.is_without_store);
     let options = RecoveryOptions { lost_nodes: lost, recreates_empty, is_without_store };
     let plan = lost_nodes.prepare(options, executes).await.map_err(failure)?;
     if executes {

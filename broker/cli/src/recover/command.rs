@@ -197,10 +197,7 @@ fn execute(args: &Args, channel: &mut Channel, shown: &Value) -> Result<Value> {
         }
         Channel::Client(client) => {
             if !args.allow_data_loss {
-                ensure!(
-                    choices(&accepted(send(client, &request)?)?) == choices(shown),
-                    CHANGED
-                );
+                ensure!(choices(&accepted(send(client, &request)?)?) == choices(shown), CHANGED);
             }
             request.recovery.executes = true;
             let expel = |client: &mut Client| accepted(send(client, &request)?);

@@ -257,7 +257,8 @@ pub fn summarize(report: &Value, lost_nodes: &[i32]) {
 fn ids_in_use(report: &Value, lost_nodes: &[i32]) -> Option<String> {
     let is_offline = |row: &&Value| row["outcome"] == "lost" || row["outcome"] == "offline";
     let offline = Vec::from_iter(rows(report, "partitions").iter().filter(is_offline));
-    let is_used = |id: &i32| offline.iter().any(|row| rows(row, "replicas").contains(&(*id).into()));
+    let is_used =
+        |id: &i32| offline.iter().any(|row| rows(row, "replicas").contains(&(*id).into()));
     let ids = Vec::from_iter(lost_nodes.iter().copied().filter(is_used));
     (!ids.is_empty()).then(|| list(&ids))
 }

@@ -70,7 +70,11 @@ impl Survivor {
     }
 
     /// With a token, executes that plan. Returns `None` if the node does not take the request.
-    pub fn ask(&self, Request { recovery, flags }: &Request, token: &Value) -> Result<Option<Value>> {
+    pub fn ask(
+        &self,
+        Request { recovery, flags }: &Request,
+        token: &Value,
+    ) -> Result<Option<Value>> {
         let (id, dir) = (RandomState::new().hash_one(()), self.dir.display());
         let [request, response] = [REQUEST_FILE, RESPONSE_FILE].map(|it| self.dir.join(it));
         let body = json!({

@@ -17,7 +17,9 @@ use cluster::{
 };
 use context::{Images, Router, ShardContext, Sharded};
 use futures_util::future::LocalBoxFuture;
-use metadata::{FormatVersion, Image, METADATA_SHARD, MetadataRecord, NodeId, RedundancyRecord, UncleanRecord};
+use metadata::{
+    FormatVersion, Image, METADATA_SHARD, MetadataRecord, NodeId, RedundancyRecord, UncleanRecord,
+};
 use runtime::task::compute;
 use runtime::time::wall_clock_ms;
 use serde::Deserialize;
