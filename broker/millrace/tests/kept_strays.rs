@@ -23,6 +23,13 @@ fn three_records(place: &Place) -> PathBuf {
     drive(place, 'b').join("t-0")
 }
 
+/// The path within a drive of a spill log of the partition in `own`.
+fn spill_name(own: &Path, id: usize) -> String {
+    let owner = fs::read_to_string(own.join("partition.metadata")).unwrap();
+    let topic_id = owner.split_whitespace().last().unwrap();
+    format!(".millrace/spill-{topic_id}-0-{id:016x}")
+}
+
 fn copy_dir(from: &Path, to: &Path) {
     fs::create_dir_all(to).unwrap();
     put_back(to, &files(from));
@@ -46,10 +53,7 @@ fn a_spill_log_that_no_checkpoint_names_is_kept_unless_the_replica_has_its_last_
     let dir = tempfile::tempdir().unwrap();
     let place = &places(dir.path(), &[1])[0];
     let own = three_records(place);
-    let owner = fs::read_to_string(own.join("partition.metadata")).unwrap();
-    let topic_id = owner.split_whitespace().last().unwrap();
-    let [copied, longer] =
-        [1, 2].map(|id| drive(place, 'a').join(format!(".millrace/spill-{topic_id}-0-{id:016x}")));
+    let [copied, longer] = [1, 2].map(|id| drive(place, 'a').join(spill_name(&own, id)));
     copy_dir(&own, &copied);
     copy_dir(&own, &longer);
     extend(&longer, 3);
@@ -62,14 +66,11 @@ fn a_corrupt_first_header_does_not_make_a_directory_pass_for_empty() {
     let dir = tempfile::tempdir().unwrap();
     let place = &places(dir.path(), &[1])[0];
     let own = three_records(place);
-    let owner = fs::read_to_string(own.join("partition.metadata")).unwrap();
-    let topic_id = owner.split_whitespace().last().unwrap();
     let mut corrupt = stored_bytes(&own);
     corrupt[8] = 0x7f;
     let mut left = Vec::new();
     for (id, segment) in [corrupt.clone(), vec![0; corrupt.len()]].into_iter().enumerate() {
-        let spill = format!(".millrace/spill-{topic_id}-0-{id:016x}");
-        for name in [spill, format!("t-0.{id}-unconfirmed-stray")] {
+        for name in [spill_name(&own, id), format!("t-0.{id}-unconfirmed-stray")] {
             left.push(drive(place, 'a').join(name));
             copy_dir(&own, &left[left.len() - 1]);
             fs::write(left[left.len() - 1].join(FIRST_SEGMENT), &segment).unwrap();
@@ -79,6 +80,20 @@ fn a_corrupt_first_header_does_not_make_a_directory_pass_for_empty() {
     eventually("the directories are renamed", || left.iter().all(|it| !it.exists()).then_some(()));
     let kept = Vec::from_iter(strays(place).iter().map(|dir| stored_bytes(dir)));
     assert_eq!(kept, [corrupt.clone(), corrupt]);
+}
+
+#[test]
+fn an_unreadable_last_segment_keeps_a_spill_log_whose_other_batches_the_replica_has() {
+    let dir = tempfile::tempdir().unwrap();
+    let place = &places(dir.path(), &[1])[0];
+    let own = three_records(place);
+    let spill = drive(place, 'a').join(spill_name(&own, 0));
+    copy_dir(&own, &spill);
+    fs::write(spill.join("00000000000000000003.log"), [0x7f; 200]).unwrap();
+    let stored = stored_bytes(&spill);
+    let _node = Node::run(command(place, "", "ab"));
+    eventually("the directory is renamed", || (!spill.exists()).then_some(()));
+    assert_eq!(Vec::from_iter(strays(place).iter().map(|dir| stored_bytes(dir))), [stored]);
 }
 
 #[test]

@@ -2,6 +2,8 @@
 
 use std::collections::BTreeSet;
 use std::fs;
+use std::ops::Range;
+use std::path::PathBuf;
 use std::process::Command;
 
 use record::BatchBuilder;
@@ -22,11 +24,26 @@ fn start(places: &[Place]) -> Vec<Node> {
     Vec::from_iter(places.iter().map(spawn)).into_iter().map(|node| node.ready()).collect()
 }
 
+/// The drive that has `t-0`, and the other one.
+fn drives_of(place: &Place) -> [PathBuf; 2] {
+    let names = if partitions_on(place, 'a').is_empty() { ['b', 'a'] } else { ['a', 'b'] };
+    names.map(|name| drive(place, name))
+}
+
+/// Writes the next numbers, one in each batch, and waits until every replica's segments have them.
+fn write_and_flush(places: &[Place], numbers: Range<u32>) {
+    write(&places[0], "t", numbers.clone());
+    for place in places {
+        let stored = |name| stored_bytes(&drive(place, name).join("t-0"));
+        let batches = || record::batches(&[stored('a'), stored('b')].concat()).count() as u32;
+        eventually("the records are flushed", || (batches() >= numbers.end).then_some(()));
+    }
+}
+
 /// Stops the nodes, destroys every drive that has `t-0`, and restores the last node's directory as
 /// a stray. Then replaces the drives, and gives up their records.
 fn discard_with_a_stray(places: &[Place], nodes: Vec<Node>) -> Vec<Node> {
-    let of = |place| if partitions_on(place, 'a').is_empty() { ['b', 'a'] } else { ['a', 'b'] };
-    let drives = Vec::from_iter(places.iter().map(|it| of(it).map(|name| drive(it, name))));
+    let drives = Vec::from_iter(places.iter().map(drives_of));
     nodes.into_iter().for_each(|node| assert!(node.stop().success()));
     let [lost, kept] = drives.last().unwrap();
     fs::rename(lost.join("t-0"), kept.join("t-0.restored-stray")).unwrap();
@@ -46,16 +63,28 @@ fn discarding_lost_drives_keeps_the_records_of_a_stray_on_the_node_of_any_replic
         let places = places(dir.path(), ids);
         let nodes = start(&places);
         create(&places[0], "t", 1, ids.len() as i16);
-        write(&places[0], "t", 0..20);
-        for place in &places {
-            let stored = |name| stored_bytes(&drive(place, name).join("t-0"));
-            let batches = || record::batches(&[stored('a'), stored('b')].concat()).count();
-            eventually("the records are flushed", || (batches() >= 20).then_some(()));
-        }
+        write_and_flush(&places, 0..20);
         let _nodes = discard_with_a_stray(&places, nodes);
         wait_in_sync(&places[0], "t", ids.len());
         assert_eq!(read(&places[0], "t"), (0..20).collect(), "{ids:?}");
     }
+}
+
+#[test]
+fn discarding_lost_drives_prefers_the_longest_of_several_strays() {
+    let dir = tempfile::tempdir().unwrap();
+    let places = places(dir.path(), &[1, 2, 3]);
+    let nodes = start(&places);
+    create(&places[0], "t", 1, 3);
+    write_and_flush(&places, 0..10);
+    let [own, other] = drives_of(&places[0]);
+    let mut copy = Command::new("cp");
+    copy.arg("-a").arg(own.join("t-0")).arg(other.join("t-0.restored-stray"));
+    assert!(copy.status().unwrap().success());
+    write_and_flush(&places, 10..20);
+    let _nodes = discard_with_a_stray(&places, nodes);
+    wait_in_sync(&places[0], "t", 3);
+    assert_eq!(read(&places[0], "t"), (0..20).collect());
 }
 
 #[test]

@@ -116,7 +116,9 @@ pub use read::part::{AbortQuery, Read, ReadError, ReadLimits, ReadPart, ReadResu
 pub use read::reader::{PartitionReader, diverging, empty_read};
 pub use read::segment_errors::SegmentErrors;
 pub use read::stored_read::StoredRead;
-pub use read::strays::{find_in_strays, first_supplied_by_strays, index_of_stray};
+pub use read::strays::{
+    find_in_strays, first_supplied_by_strays, index_of_stray, longest_restored,
+};
 pub use read::subscriptions::{Subscription, Subscriptions};
 pub use read::watcher::{WatchId, Watcher};
 pub use shard::ReplicaShard;

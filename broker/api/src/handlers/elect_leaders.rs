@@ -79,7 +79,8 @@ pub async fn handle(ctx: RequestContext, request: ElectLeadersRequest) -> ElectL
     match (Recovery::of(&request), RestoredOffsets::of(&request)) {
         (Ok(None), Ok(None)) => {}
         (Ok(Some(recovery)), _) => {
-            return super::lost_nodes::handle(&cluster, recovery, RecoveryFlags::of(&request)).await;
+            return super::lost_nodes::handle(&cluster, recovery, RecoveryFlags::of(&request))
+                .await;
         }
         (_, Ok(Some(offsets))) => {
             return super::lost_nodes::handle_offsets(&cluster, offsets).await;

@@ -4,7 +4,7 @@
 //! or a move is requested, the replica starts empty on another drive and the rebuild copies it from
 //! the other replicas. If none has them, it gives up records only with
 //! `millrace.log.dirs.discard.lost`, and only those that no stray supplies. Of several such
-//! replicas, the one whose strays begin earliest is rebuilt first, and the others copy from it.
+//! replicas, the one with the best strays is rebuilt first, and the others copy from it.
 
 use std::cell::RefCell;
 use std::collections::BTreeSet;
@@ -68,7 +68,7 @@ pub(crate) struct StraySearch {
     offsets: Range<i64>,
     /// The base offset of the first batch that they supply.
     first: Option<i64>,
-    /// The strays of another replica's node begin earlier.
+    /// The strays of another replica's node are better.
     has_better_peer: bool,
 }
 
@@ -99,11 +99,17 @@ impl Refill {
     /// Searches the strays for the records that [`Refill::prepare_rebuild`] would give up.
     pub(crate) async fn search_strays(&self, log: &OfflineLog) -> Result<StraySearch, CopyError> {
         let offsets = self.offsets_at_risk(log)?;
-        let first = self.first_in_strays(log.partition(), offsets.clone()).await?;
-        let has_better_peer = self.stray_peers.any_precedes(log.partition().id, &offsets, first);
-        let has_better_peer =
-            has_better_peer.await.map_err(|_| CopyError::Invalid(STRAYS_UNKNOWN.to_owned()))?;
-        Ok(StraySearch { offsets, first, has_better_peer })
+        let own = self.stray_peers.supply(log.partition(), offsets.clone()).await;
+        let own = own.map_err(|_| CopyError::Invalid(STRAYS_UNKNOWN.to_owned()))?;
+        let has_better_peer = self.stray_peers.any_is_better(log.partition().id, &offsets, own);
+        let has_better_peer = has_better_peer.await.map_err(|node| {
+            CopyError::Invalid(format!(
+                "node {} may have its missing records in a stray, and cannot search for them; \
+                 start that node, or see its log",
+                node.0
+            ))
+        })?;
+        Ok(StraySearch { offsets, first: own.map(|it| it.first), has_better_peer })
     }
 
     /// The base offset of the first batch within `offsets` that a stray supplies.
@@ -127,8 +133,8 @@ impl Refill {
         found.map_err(|_| CopyError::Invalid(STRAYS_UNKNOWN.to_owned()))
     }
 
-    /// The batches with which a replica without a source continues within a `gap` whose first batch no stray
-    /// has supplied. Without any, it may skip the whole gap.
+    /// The batches with which a replica without a source continues within a `gap` whose first batch
+    /// no stray has supplied. Without any, it may skip the whole gap.
     pub(crate) async fn batches_after_loss(
         &self,
         partition: &Partition,

@@ -7,7 +7,7 @@ use std::path::PathBuf;
 
 use context::{NodeContext, private_dir};
 use local_store::log::{
-    DirOwner, FoundBatches, LostRange, ReadBatches, ReadRequest, STRAY_DIR_SUFFIX,
+    DirOwner, FoundBatches, LastBatch, LostRange, ReadBatches, ReadRequest, STRAY_DIR_SUFFIX,
     UNCONFIRMED_DIR_SUFFIX, last_batch_in, lost_batches_in, owner_of_dir,
 };
 use metadata::PartitionId;
@@ -129,23 +129,25 @@ fn in_first_epoch(partition: &Partition, offsets: std::ops::Range<i64>) -> Optio
     Some(LostRange::from((offsets.start, offsets.end.min(epoch_end), epoch)))
 }
 
-/// The restored directory that may supply the offsets below the purge offset: the first that
-/// reaches it. Such a directory has the tombstone and the marker of each record that it still has.
-async fn restored_up_to(
+/// The end offset and the path of the restored directory that ends last.
+///
+/// # Errors
+/// [`ReadError::Storage`] if one cannot be read.
+pub async fn longest_restored(
     node: &NodeContext,
     id: PartitionId,
-    purged: i64,
-) -> Result<Option<PathBuf>, ReadError> {
+) -> Result<Option<(i64, PathBuf)>, ReadError> {
     let restored = strays_named_like(node, id, |name| name.ends_with(RESTORED_SUFFIX)).await;
+    let mut longest = None;
     for dir in restored.or(Err(ReadError::Storage))? {
         let owner = owner_of_dir(&dir).await.or(Err(ReadError::Storage))?;
         if matches!(owner, DirOwner::Topic(topic) if topic == id.topic.0)
-            && last_batch_in(&dir).await.or(Err(ReadError::Storage))?.reaches(purged)
+            && let LastBatch::Found(last) = last_batch_in(&dir).await.or(Err(ReadError::Storage))?
         {
-            return Ok(Some(dir));
+            longest = longest.max(Some((last.next_offset(), dir)));
         }
     }
-    Ok(None)
+    Ok(longest)
 }
 
 /// The first batches within `offsets` that the replica may take from any stray, perhaps with gaps.
@@ -167,8 +169,10 @@ pub async fn first_supplied_by_strays(
     let (log_start, purged) =
         (partition.state().log_start_offset(), partition.state().purge().offset());
     let mut offset = offsets.start.max(log_start);
+    // A directory that reaches the purge offset has the tombstone and the marker of each record
+    // that it still has.
     let cleaned_part = match offset < purged && purged <= offsets.end {
-        true => restored_up_to(node, partition.id, purged).await?,
+        true => longest_restored(node, partition.id).await?.filter(|(end, _)| *end >= purged),
         false => None,
     };
     if cleaned_part.is_none() {
@@ -184,7 +188,7 @@ pub async fn first_supplied_by_strays(
             let end = bounds.filter(|it| *it > offset).fold(offsets.end, i64::min);
             (state.lost_ranges().at(offset).is_some(), end)
         };
-        if let Some(dir) = cleaned_part.as_ref().filter(|_| offset < purged) {
+        if let Some((_, dir)) = cleaned_part.as_ref().filter(|_| offset < purged) {
             let end = end.min(purged);
             if let Some(range) = in_first_epoch(partition, offset..end) {
                 let found = lost_batches_in(dir, range).await.or(Err(ReadError::Storage))?;

@@ -19,7 +19,8 @@ use super::segment_scan::SegmentScan;
 pub enum LastBatch {
     /// Its segments hold nothing but zeros, or are too short for a batch.
     Empty,
-    /// It has no valid batch, but a corrupt header may hide some. No offsets prove it redundant.
+    /// Its last segment with data has no valid batch, but a corrupt header may hide some. No offsets
+    /// prove it redundant.
     Unreadable,
     /// The header of its last valid batch.
     Found(BatchHeader),
@@ -53,17 +54,16 @@ pub async fn last_batch_in(dir: &Path) -> Result<LastBatch, LogError> {
         Err(error) if error.is_not_found() => return Ok(LastBatch::Empty),
         listed => listed?,
     };
-    let mut without_batch = LastBatch::Empty;
     for entry in listed.iter().rev() {
         let Some((base, FileKind::Log)) = file_names::parse(&entry.name) else { continue };
         if let Some(batch) = search_last_batch(dir, base, true).await? {
             return Ok(LastBatch::Found(batch));
         }
         if entry.len >= BATCH_OVERHEAD as u64 && !is_blank(scan(dir, base, 0).await?).await? {
-            without_batch = LastBatch::Unreadable;
+            return Ok(LastBatch::Unreadable);
         }
     }
-    Ok(without_batch)
+    Ok(LastBatch::Empty)
 }
 
 /// Whether the rest of a segment reads as zeros, as after a power loss before its first sync.
