@@ -299,7 +299,13 @@ fn purge(connect: &Connect, topic: &str, all: bool) -> Result<()> {
     }
     let report =
         json!({"action": "purged", "topic": topic, "deleted_topics": deleted, "exists": exists});
-    let rest = if exists { ", except where they share an object with present records" } else { "" };
+    let rest = match exists {
+        true => {
+            ", except those in an object with present records, or in the current copy of a \
+             compacted partition"
+        }
+        false => "",
+    };
     output::done(connect.output, &format!("purged the backup of {subject}{rest}"), &report)
 }
 

@@ -16,6 +16,7 @@ use crate::remote::RemoteRecord;
 
 /// Older losses are forgotten.
 const LOSSES_MAX: usize = 1_000;
+const COPY_DISABLED: &str = "its local records were not uploaded (remote.log.copy.disable=true)";
 
 /// What the object store lacks of a deleted topic.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -56,8 +57,24 @@ impl Image {
 
     /// Whether a deletion of the topic has to upload it first.
     pub fn uploads_before_deletion(&self, topic: &Topic) -> bool {
-        topic.config.tiering.is_uploaded()
-            && !topic.internal
+        topic.config.tiering.is_uploaded() && self.may_undo_deletion(topic)
+    }
+
+    /// The records with which the deletion of a topic begins.
+    pub fn deletion_of(&self, topic: &Topic) -> Vec<MetadataRecord> {
+        if self.uploads_before_deletion(topic) {
+            return vec![MetadataRecord::Remote(RemoteRecord::BeginDeletion(topic.id))];
+        }
+        let loss = (topic.config.tiering.is_enabled && self.may_undo_deletion(topic)).then(|| {
+            let (name, description) = (topic.name.to_string(), COPY_DISABLED.to_owned());
+            RemoteRecord::DeletionLoss(DeletionLoss { topic: topic.id, name, description })
+        });
+        let deletion = MetadataRecord::DeleteTopic { topic: topic.id };
+        loss.map(MetadataRecord::Remote).into_iter().chain([deletion]).collect()
+    }
+
+    fn may_undo_deletion(&self, topic: &Topic) -> bool {
+        !topic.internal
             && self.defaults().deleted_retention_ms() > 0
             && self.format_version() >= FormatVersion::V14
     }

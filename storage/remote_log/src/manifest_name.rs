@@ -8,8 +8,8 @@ use crate::layout::Layout;
 
 const OBJECT: &str = "manifest";
 const REQUESTED: &str = "-requested";
-/// A replaced manifest stays this long for readers that have listed it.
-const AGE_MS_MIN: i64 = if cfg!(simulation) { 5_000 } else { 60_000 };
+/// A replaced manifest stays this long, for an operator who has listed it.
+const AGE_MS_MIN: i64 = if cfg!(simulation) { 5_000 } else { 600_000 };
 const AGE_MS_MAX: i64 = 30 * 86_400_000;
 /// The manifests that stay are at most their age divided by this apart.
 const DENSITY: i64 = 8;
@@ -145,7 +145,9 @@ mod tests {
             let obsolete = listing.obsolete(now_ms, 0);
             listing.names.retain(|it| !obsolete.contains(it));
         }
-        assert!(listing.names.len() < 120, "{}", listing.names.len());
+        let older = listing.names.iter().filter(|it| day_ms - it.time_ms > AGE_MS_MIN).count();
+        assert_eq!(listing.names.len() - older, AGE_MS_MIN as usize / 5_000 + 1);
+        assert!(older < 80, "{older}");
         for pair in listing.names.windows(2) {
             let gap_ms = pair[1].time_ms - pair[0].time_ms;
             assert!(gap_ms <= (day_ms - pair[0].time_ms) / DENSITY + 5_000, "{pair:?}");

@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use cluster::Change;
-use metadata::{Image, MetadataRecord, ProtectedTopics, RemoteRecord, Topic, TopicId};
+use metadata::{Image, ProtectedTopics, Topic, TopicId};
 use protocol::messages::delete_topics_request::DeleteTopicState;
 use protocol::messages::delete_topics_response::DeletableTopicResult;
 use protocol::messages::{DeleteTopicsRequest, DeleteTopicsResponse, TopicName};
@@ -144,10 +144,7 @@ pub(super) fn decide(
         });
         match found {
             Ok(topic) => {
-                records.push(match image.uploads_before_deletion(topic) {
-                    true => MetadataRecord::Remote(RemoteRecord::BeginDeletion(topic.id)),
-                    false => MetadataRecord::DeleteTopic { topic: topic.id },
-                });
+                records.extend(image.deletion_of(topic));
                 response.push(
                     DeletableTopicResult::default()
                         .with_name(Some(name_of(topic)))

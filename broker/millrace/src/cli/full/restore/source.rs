@@ -70,7 +70,7 @@ impl BucketSource {
                 cut.apply(&archive, topic, &mut archived).map_err(explain)?;
             }
             inventory.warnings.extend(losses(catalog, topic, &archived));
-            let loss = deletion_losses.get(&topic.id);
+            let loss = deletion_losses.get(&topic.id).filter(|_| !archive.is_at_point());
             inventory
                 .warnings
                 .extend(loss.map(|it| format!("{}: at its deletion, {it}", topic.name)));

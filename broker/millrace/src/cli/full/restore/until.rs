@@ -69,7 +69,8 @@ impl Cut {
 
     /// Adds the warnings, once all topics are cut.
     pub fn finish(self, archive: &Archive, warnings: &mut Vec<String>) -> PointInTime {
-        if !self.warnings.is_empty() {
+        // The time may be that of a restore point which has been thinned out since it was listed.
+        if !archive.is_at_point() {
             warnings.extend(nearest_points(archive, self.until_ms));
         }
         warnings.extend(self.warnings);
