@@ -70,7 +70,7 @@ pub struct Probes {
 pub fn run(args: &Args) -> Result<()> {
     let target = args.connect.target()?;
     let spinner = progress::spinner("checking the cluster");
-    let began = Instant::now();
+    let (began, mut rejected_since) = (Instant::now(), None);
     let check = loop {
         let client = Client::connect_with(&target.bootstrap, &target.security);
         let check = match client.and_then(|mut client| Check::of(&mut client)) {
@@ -78,7 +78,10 @@ pub fn run(args: &Args) -> Result<()> {
             Err(error @ ClientError::Address { .. }) => return Err(error.into()),
             Err(error) => Check::failed(&error, &args.connect),
         };
-        let is_final = check.is_healthy() || check.failure == Some(Failure::Rejected);
+        let is_rejected = check.failure == Some(Failure::Rejected);
+        rejected_since = is_rejected.then(|| rejected_since.unwrap_or_else(Instant::now));
+        let is_final = check.is_healthy()
+            || rejected_since.is_some_and(|since| since.elapsed() >= REJECTION_WAIT_MAX);
         if is_final || began.elapsed() >= Duration::from_secs(args.wait) {
             break check;
         }

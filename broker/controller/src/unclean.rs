@@ -46,7 +46,8 @@ pub enum RecoveryError {
     #[error("node {node} has never been part of this cluster")]
     Unknown { node: i32 },
     #[error(
-        "node {node} is alive; stop it for good, or take it out with `millrace cluster remove`"
+        "node {node} is alive; if you have installed it again, its recovery is done; otherwise stop \
+         it for good, or take it out with `millrace cluster remove`"
     )]
     Alive { node: i32 },
     #[error("node {node} cannot be removed from the metadata voters: {reason}")]

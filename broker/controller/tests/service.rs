@@ -65,7 +65,8 @@ fn a_topic_below_its_min_insync_replicas_is_named_as_not_writable() {
     let mut image = cluster(&[&[1, 2, 3]]);
     create(&mut image, "strict", &[1], &[("min.insync.replicas", "3")]);
     let expected = "clients are partly served: strict (1 of 1 partitions) cannot be written with \
-                    acks=all; groups are not in use; transactions are not in use; node 3 (h) is down";
+                    acks=all; groups are not in use, and may fail to start; transactions are not \
+                    in use, and may fail to start; node 3 (h) is down";
     assert_eq!(Service::of(&summary(&image, &[3])).message, expected);
 }
 

@@ -29,7 +29,8 @@ pub fn new(admin: &Admin, nodes: &[NodeFile], trusted: &str) -> Files {
 /// The administrator of the cluster's folder `dir`, if its password needs no quoting.
 pub fn admin_of(dir: &Path) -> Option<Admin> {
     let text = folder::read(&dir.join(LIBRDKAFKA)).ok()?;
-    let password = text.rsplit(['\n', '\r']).find_map(|it| it.strip_prefix("sasl.password="))?;
+    let value = |key| text.rsplit(['\n', '\r']).find_map(|it| it.strip_prefix(key));
+    let password = value("sasl.password=").filter(|_| value("sasl.username=") == Some("admin"))?;
     let is_plain = !password.is_empty() && !password.contains(['"', '\\']);
     is_plain.then(|| Admin { password: password.to_owned() })
 }

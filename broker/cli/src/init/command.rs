@@ -49,6 +49,9 @@ fn create(args: &Args) -> Result<Written> {
     let nodes = new_nodes(args, 1)?;
     let voters = choose_voters(&nodes);
     let lost = args.from.as_deref().map(Folder::open).transpose()?;
+    if lost.as_ref().is_some_and(|it| it.newest().node.rack.is_some()) && args.racks.is_empty() {
+        note("the lost hosts had racks, and the new ones have none; --racks names them");
+    }
     // Clusters that share an authority must not accept each other's nodes.
     let suffix = random_text()[..12].to_ascii_lowercase();
     let node_name = format!("{NODE_NAME_PREFIX}{suffix}");

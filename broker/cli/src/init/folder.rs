@@ -80,8 +80,11 @@ impl Folder {
     /// Moves a host's folder to `removed/ID/`.
     pub fn set_aside(&self, node: &Node) -> Result<()> {
         let parent = self.path.join(REMOVED).join(node.id.to_string());
-        let (from, to) =
-            (self.path.join(of_host(&node.host)), parent.join(node.host.folder_name()));
+        let (from, name) = (self.path.join(of_host(&node.host)), node.host.folder_name());
+        // The host may have been removed before, with the same id.
+        let numbered = (2..u32::MAX).map(|it| format!("{name}.{it}"));
+        let mut paths = [name.clone()].into_iter().chain(numbered).map(|it| parent.join(it));
+        let to = paths.find(|it| !it.exists()).context("removed/ is full")?;
         let created = DirBuilder::new().recursive(true).mode(0o700).create(&parent);
         let moved = created.and_then(|()| fs::rename(&from, &to));
         moved.with_context(|| format!("cannot move {} to {}", from.display(), to.display()))

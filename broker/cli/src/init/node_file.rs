@@ -59,6 +59,7 @@ impl NodeFile {
     /// The file of a new cluster's node, whose certificate is for `CN=node_name`.
     pub fn new(node: &Node, voters: &[&Node], port: u16, node_name: &str) -> NodeFile {
         let (listener, peer_port) = (CLIENT_LISTENER, port + 1);
+        let console = if [port, peer_port].contains(&8080) { ":8082" } else { ":8080" };
         let mut settings = settings(&[
             ("node.id", &node.id.to_string()),
             (ADVERTISED, &format!("{listener}://{}", node.host.with_port(port))),
@@ -71,7 +72,7 @@ impl NodeFile {
             ("auto.create.topics.enable", "false"),
             ("millrace.metrics.listen", "127.0.0.1:9644"),
             // The console has the TLS and the logins of the client listener.
-            (CONSOLE, ":8080"),
+            (CONSOLE, console),
             // Many programs use that port, and the node must start without it.
             ("millrace.http.port.fallback", "true"),
             ("listeners", &format!("{listener}://:{port},CONTROLLER://:{peer_port}")),

@@ -106,7 +106,7 @@ fn loss(row: &Value) -> String {
         Some("continues") if !row["store_end_offset"].is_null() => {
             format!("any records from offset {} on", row["store_end_offset"])
         }
-        Some("continues") if row["end_offset"] == 0 && row["was_in_sync"] == false => {
+        Some("continues") if row["end_offset"] == 0 && row["was_in_sync"] != true => {
             "all records, if it had any".to_owned()
         }
         Some("continues") if row["end_offset"] == 0 => "nothing known: it is empty".to_owned(),

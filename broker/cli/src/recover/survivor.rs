@@ -85,7 +85,7 @@ impl Survivor {
             "is_without_store": flags.is_without_store,
             "is_progress": flags.is_progress,
         });
-        write(&request, id, &body).with_context(|| {
+        let _lock = lock(&request).and_then(|lock| write(&request, id, &body).map(|()| lock)).with_context(|| {
             format!("cannot write to the data directory {dir}; run this command as root, or as its node's user")
         })?;
         let began = Instant::now();
@@ -116,6 +116,12 @@ impl Survivor {
 pub fn identity(dir: &Path, key: &str) -> Option<String> {
     let text = fs::read_to_string(dir.join("meta.properties")).ok()?;
     text.lines().find_map(|line| line.strip_prefix(key)?.strip_prefix('=')).map(str::to_owned)
+}
+
+/// Waits until no other command uses the files of the request and the response.
+fn lock(request: &Path) -> io::Result<File> {
+    let dir = File::open(request.with_file_name(""))?;
+    dir.lock().map(|()| dir)
 }
 
 /// Writes the whole file at once. The node must be able to read it even if root has written it.

@@ -162,7 +162,7 @@ fn clause(subject: &str, served: Served) -> String {
         Served::Partial => format!("some {subject} do not work"),
         Served::None => format!("{subject} do not work"),
         Served::Unknown => format!("{subject} may not work"),
-        Served::Unused => format!("{subject} are not in use"),
+        Served::Unused => format!("{subject} are not in use, and may fail to start"),
     }
 }
 
