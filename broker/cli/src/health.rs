@@ -18,6 +18,9 @@ use std::collections::BTreeSet;
 use std::thread;
 use std::time::{Duration, Instant};
 
+/// A node of a new cluster may accept connections shortly before it has the first user.
+const REJECTION_WAIT_MAX: Duration = Duration::from_secs(3);
+
 #[derive(Debug, clap::Args)]
 pub struct Args {
     /// Keep checking for up to this many seconds until the cluster is healthy

@@ -161,6 +161,9 @@ fn no_two_services_share_a_port() {
     home.init("a --port 9643 --set millrace.metrics.listen=127.0.0.1:9700").unwrap();
     home.assert_rejects("--add b --set millrace.gateway.listen=127.0.0.1:9700", "port 9700");
     home.init("--add b --set millrace.gateway.listen=10.0.0.2:9700").unwrap();
+    for line in ["a --port 8079", "a --port 8080"] {
+        Home::new().init(line).unwrap();
+    }
 }
 
 #[test]
@@ -295,6 +298,9 @@ fn the_client_settings_list_the_hosts_that_have_a_folder_and_keep_their_edits() 
     assert_eq!(home.config("a").node_id, 6);
     let expected = "bootstrap.servers=b:9092,c:9092,d:9092,a:9092\nlinger.ms=5\n";
     assert_eq!(home.files()["c/admin/client.properties"], expected);
+    home.init("--add e --node-id 5").unwrap();
+    home.init("--remove e").unwrap();
+    assert_eq!(home.files_with(&key_store), ["c/removed/5/e/node.pem"]);
 }
 
 #[test]

@@ -47,6 +47,16 @@ fn undoing_a_deletion_returns_the_newest_records_and_group_offsets() {
 }
 
 #[test]
+fn the_deletion_of_a_topic_whose_uploads_are_disabled_reports_the_loss() {
+    let site = site();
+    let (node, _log) = site.start("own");
+    create(&node, "t", 1, &[(config::TIERING_KEY, "true"), ("remote.log.copy.disable", "true")]);
+    write(&mut node.connect(), 0..5);
+    let output = succeeds(&node, &["topic", "delete", "t"]);
+    assert!(output.contains("its local records were not uploaded"), "{output}");
+}
+
+#[test]
 fn an_open_transaction_holds_back_no_records_and_can_still_end() {
     let site = site();
     let (node, _log) = site.start("own");
