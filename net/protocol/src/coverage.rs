@@ -3,13 +3,15 @@
 //!
 //! | message | content of the field |
 //! |---|---|
-//! | request | the name of a topic that the client may read |
+//! | request | the name of a topic that the client may read (compact string) |
 //! | response | the number of leaders (int32), each leader (int32, -1 for none), and then pairs of a producer id (int64) and a partition (int32) |
 //!
 //! Kafka and earlier releases ignore the field, so their response has none.
 
-use bytes::{Buf, BufMut, Bytes};
+use bytes::{Buf, BufMut, BytesMut};
 use kafka_protocol::messages::{ListTransactionsRequest, ListTransactionsResponse};
+
+use crate::wire::{Reader, WriteWire};
 
 /// Far above the tags that Kafka assigns, which count from 0.
 const TAG: i32 = 10_000;
@@ -25,12 +27,14 @@ pub struct Coverage {
 
 /// Asks for the coverage of `topic`.
 pub fn set_topic(request: &mut ListTransactionsRequest, topic: &str) {
-    request.unknown_tagged_fields.insert(TAG, Bytes::copy_from_slice(topic.as_bytes()));
+    let mut field = BytesMut::new();
+    field.put_string(true, topic);
+    request.unknown_tagged_fields.insert(TAG, field.freeze());
 }
 
 /// The topic whose coverage a request asks for.
 pub fn topic(request: &ListTransactionsRequest) -> Option<&str> {
-    str::from_utf8(request.unknown_tagged_fields.get(&TAG)?).ok()
+    str::from_utf8(Reader::new(request.unknown_tagged_fields.get(&TAG)?).string(true).ok()?).ok()
 }
 
 impl Coverage {
@@ -62,13 +66,15 @@ impl Coverage {
 
 #[cfg(test)]
 mod tests {
+    use bytes::Bytes;
+
     use super::*;
 
     #[test]
     fn the_field_keeps_its_bytes() {
         let mut request = ListTransactionsRequest::default();
         set_topic(&mut request, "t");
-        assert_eq!(request.unknown_tagged_fields[&TAG][..], *b"t");
+        assert_eq!(request.unknown_tagged_fields[&TAG][..], *b"\x02t");
         assert_eq!(topic(&request), Some("t"));
 
         let mut response = ListTransactionsResponse::default();

@@ -3,7 +3,7 @@
 //!
 //! | message | content of the field |
 //! |---|---|
-//! | request | empty |
+//! | request | 1 (int8) |
 //! | response | the OpenMetrics text of the node's `/metrics` |
 //!
 //! Kafka and earlier releases ignore the field, so their response has none.
@@ -15,7 +15,7 @@ const TAG: i32 = 10_003;
 
 /// The request for a node's metrics.
 pub fn request() -> DescribeClusterRequest {
-    DescribeClusterRequest::default().with_unknown_tagged_field(TAG, Bytes::new())
+    DescribeClusterRequest::default().with_unknown_tagged_field(TAG, Bytes::from_static(&[1]))
 }
 
 /// Whether a request asks for the metrics.
@@ -39,7 +39,7 @@ mod tests {
 
     #[test]
     fn the_field_keeps_its_tag() {
-        assert!(request().unknown_tagged_fields[&10_003].is_empty());
+        assert_eq!(request().unknown_tagged_fields[&10_003][..], [1]);
         assert!(is_requested(&request()) && !is_requested(&DescribeClusterRequest::default()));
     }
 }

@@ -10,8 +10,9 @@
 use super::requests::REQUESTS;
 
 /// Requests with a tagged field of Millrace's own ([`crate::balancing`], [`crate::clients`],
-/// [`crate::health`], [`crate::latency`], [`crate::log_dirs`], [`crate::recovery`],
-/// [`crate::api::CONFIRM_LEADER_TAG`]). They take precedence over Kafka's.
+/// [`crate::coverage`], [`crate::health`], [`crate::latency`], [`crate::log_dirs`],
+/// [`crate::metrics_page`], [`crate::recovery`], [`crate::api::CONFIRM_LEADER_TAG`]). They take
+/// precedence over Kafka's. No handler sees a field that is missing here.
 const EXTENDED: &[(i16, i16, i16, &str)] = &[
     (2, 6, 9, "41<80;c<40;448{}>{}>{10000:1}"),
     (2, 10, 11, "41<80;c<40;448{}>{}>4{10000:1}"),
@@ -20,8 +21,11 @@ const EXTENDED: &[(i16, i16, i16, &str)] = &[
     (45, 0, 0, "4<80;c<56;4?<4;4>{}>{}>{10000:<2;2>}"),
     (45, 1, 1, "4b<80;c<56;4?<4;4>{}>{}>{10000:<2;2>}"),
     (46, 0, 0, "4?<80;c<4;4>{}>{10000:1}"),
-    (60, 2, 2, "b1b{10000:1,10001:8,10002:88U2}"),
+    (60, 2, 2, "b1b{10000:1,10001:8,10002:88U2,10003:1}"),
     (64, 0, 0, "4{10000:1}"),
+    (66, 0, 0, "<32;c><8;8>{10000:c}"),
+    (66, 1, 1, "<32;c><8;8>8{10000:c}"),
+    (66, 2, 2, "<32;c><8;8>8C{10000:c}"),
 ];
 
 /// The fields of a request in the guard's notation, for tests that build bodies of every API.
