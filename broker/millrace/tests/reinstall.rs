@@ -1,5 +1,5 @@
 //! The one procedure for lost nodes: `millrace cluster recover`, and a start with the same
-//! configuration and an empty directory, in either order.
+//! configuration and an empty directory.
 
 use std::collections::BTreeSet;
 use std::process::Command;
@@ -81,6 +81,22 @@ fn a_lost_majority_needs_no_client_and_the_voter_of_its_rebuild_can_be_lost_in_t
     assert!(problems[0]["next_step"].as_str().is_some_and(|it| it.contains("install node 1")));
     nodes.push(all[0].start(&quorum));
     assert_whole(&all);
+}
+
+#[test]
+fn a_survivor_that_was_killed_before_its_first_checkpoint_rebuilds_the_quorum() {
+    let dir = TempDir::new().expect("a directory");
+    let all = places(dir.path(), &[1, 2, 3]);
+    let quorum = format!("{}\nmillrace.checkpoint.interval.ms=3600000", voters(&all));
+    let nodes = start_all(&all, &quorum);
+    create(&all[0], "t", 1, 3);
+    wait_in_sync(&all[0], "t", 3);
+    nodes.into_iter().for_each(Node::kill);
+    let (survivor, log) = Node::spawn_listening(all[0].command(&quorum, &[]));
+    log.wait_for("waiting for a majority of the metadata voters");
+    recover_without_a_client(&all[0], &all[1], "2,3");
+    let _survivor = survivor.ready();
+    wait_in_sync(&all[0], "t", 1);
 }
 
 #[test]

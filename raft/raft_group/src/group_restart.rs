@@ -20,10 +20,13 @@ impl<W: FrameLog> RaftShard<W> {
     ) -> Vec<(RaftIndex, Bytes)> {
         let state = self.state.borrow();
         let Some(group) = state.group(raft_group) else { return Vec::new() };
-        let entry = |index| Some((RaftIndex(index), group.raft.raft_log.store.whole_entry(index)?));
-        let entries = (index.0 + 1..).map_while(entry);
-        let control = entries.filter(|(_, entry)| entry.kind == EntryKind::Control);
-        control.map(|(index, entry)| (index, entry.payload.clone())).collect()
+        let log = &group.raft.raft_log.store;
+        // Entries of other kinds may be applied and released without the caller's knowledge.
+        let kinds = (index.0 + 1..).map_while(|at| Some((at, log.entry(at)?.kind)));
+        let control = kinds.filter(|(_, kind)| *kind == EntryKind::Control);
+        control
+            .map_while(|(at, _)| Some((RaftIndex(at), log.whole_entry(at)?.payload.clone())))
+            .collect()
     }
 
     /// Makes this replica the leader and only voter of an empty log that starts after `index`. The
