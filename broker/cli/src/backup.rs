@@ -23,7 +23,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(200);
 const PURGE_TIMEOUT: Duration = Duration::from_secs(120);
 const INCOMPLETE: &str = "the backup is not complete";
 /// The restore points that `backup now` makes until compaction or retention spares one.
-const POINTS_MAX: usize = 3;
+const POINTS_MAX: usize = 10;
 const REPORT_INTERVAL: Duration = Duration::from_secs(10);
 
 #[derive(Debug, Subcommand)]
@@ -227,7 +227,10 @@ fn now(connect: &Connect, selected: &[String], timeout: Duration) -> Result<()> 
         let losses = upload_all(&mut client)?;
         until(deadline, INCOMPLETE, || write_catalogs(&mut client))?;
         if !losses.is_empty() {
-            bail!("{INCOMPLETE}, although all other records are uploaded: {}", losses.join("\n"));
+            bail!(
+                "{INCOMPLETE}, although all other records are uploaded: {}",
+                losses.join(". Also, ")
+            );
         }
         attempts += 1;
         match point_ms.and_then(|it| backup_points::loss_at(&mut client, it, selected)) {

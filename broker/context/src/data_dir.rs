@@ -31,9 +31,9 @@ const CLUSTERED: &str = "clustered";
 /// Name prefix of streams that are being removed.
 const REMOVED: &str = "removed-";
 /// The remedy for an unreadable WAL, appended to the error message.
-pub const LOST_WAL_REMEDY: &str = "; if other nodes have its partitions, start an empty node \
-    under another node.id and run `millrace cluster remove` for this one, else restore its data \
-    directory";
+pub const LOST_WAL_REMEDY: &str = "; if other nodes have its partitions, give this node \
+    up with `millrace cluster recover` and start it with empty data directories, else restore its \
+    data directory";
 
 /// Why a data directory cannot be used; each message is one sentence with the remedy.
 #[derive(Debug, thiserror::Error)]

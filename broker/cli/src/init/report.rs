@@ -34,11 +34,8 @@ pub fn written(args: &Args, written: &[(NodeFile, NodeKeyStore)]) -> Result<()> 
 
 pub fn removed(args: &Args) -> Result<()> {
     let hosts = Vec::from_iter(args.hosts.iter().map(ToString::to_string));
-    let sentence = format!(
-        "the client settings no longer list {}. Update your profile:\n  {}",
-        hosts.join(", "),
-        set_profile(args)
-    );
+    let (names, command) = (hosts.join(", "), set_profile(args));
+    let sentence = format!("the client settings no longer list {names}; now run: {command}");
     done(args.output, &sentence, &json!({ "removed": hosts }))
 }
 

@@ -51,8 +51,8 @@ pub(super) fn lost_group_offsets(image: &Image) -> Option<Finding> {
     let lost = image.unclean.lost_offsets.partitions();
     let affected = lost.map(|(index, _)| format!("__consumer_offsets-{index}")).collect();
     let step = Step::new(
-        "stop the consumers of the groups that `millrace restore --lost-offsets --dry-run` lists, \
-         and run",
+        "once no partition of __consumer_offsets is offline, stop the consumers of the groups that \
+         `millrace restore --lost-offsets --dry-run` lists, and run",
         "restore --lost-offsets",
     );
     let title = "partitions whose groups have lost their offsets in a recovery";

@@ -97,8 +97,14 @@ fn a_retention_that_would_delete_the_restored_records_is_raised() {
     site.settings.push("log.retention.check.interval.ms=3600000".to_owned());
     let (node, _log) = site.start("lost");
     create(&node, "t", 1, &[RARELY[0], ("retention.ms", "86400000")]);
-    write_and_back_up(&node, 0..3);
+    write(&mut node.connect(), 0..3);
+    let report = succeeds(&node, &["backup", "now", "-o", "json"]);
+    let report: Value = serde_json::from_str(&report).unwrap();
     node.kill();
+
+    let (recent, output) =
+        restored(&site, "recent", &["--until", report["time"].as_str().unwrap()]);
+    assert_ne!(config(&recent, "retention.ms").0, "86400000", "{output}");
 
     // The records are from 1970, and so is the state that is restored.
     let (new, output) = restored(&site, "new", &["--topic", "t", "--until", "@5000"]);

@@ -108,10 +108,14 @@ impl<'a> Plan<'a> {
             for (topic, state) in topics.iter_mut().zip(states) {
                 // Any other topic is complete, or a conflict.
                 if matches!(state, CopyState::Absent | CopyState::ReadOnly(_)) {
-                    let ends =
-                        deletions.get(&topic.name).copied().into_iter().chain(selection.until);
+                    let end_ms =
+                        deletions.get(&topic.name).map_or(running_ms, |ms| running_ms.min(*ms));
                     configs.keep_inherited(topic);
-                    configs.protect_records(topic, ends.fold(running_ms, i64::min), now_ms());
+                    configs.protect_records(
+                        topic,
+                        selection.until.is_none().then_some(end_ms),
+                        now_ms(),
+                    );
                 }
             }
         }

@@ -37,7 +37,17 @@ pub(super) fn choose_topics(
              to reach it"
         ));
     }
-    let has_deleted = |name: &&String| by_name.get(*name).is_some_and(|all| all[0].is_deleted);
+    // A restore point has one topic of each name, whether or not that was deleted later.
+    let is_at_point = archive.is_at_point();
+    let was_deleted = |name: &&String| deleted_topics(archive).any(|it| it.topic.name == **name);
+    let is_gone = |name: &&String| is_at_point && !by_name.contains_key(*name) && was_deleted(name);
+    if let Some(name) = selection.topics.iter().find(is_gone) {
+        return Err(format!(
+            "{name} was already deleted at that restore point; leave out --until to get its last state"
+        ));
+    }
+    let has_deleted =
+        |name: &&String| by_name.get(*name).is_some_and(|all| is_at_point || all[0].is_deleted);
     if let Some(name) = selection.topics.iter().find(|it| selection.deleted && !has_deleted(it)) {
         return Err(format!("the store has no deleted topic {name}"));
     }

@@ -98,7 +98,8 @@ impl TopicConfigs {
     ///
     /// The oldest records of a busy topic are always about to expire, which is only noted. Once half of
     /// its retention has passed since that state, most restored records are, so the retention is raised.
-    pub fn protect_records(&mut self, topic: &mut SourceTopic, state_ms: i64, now_ms: i64) {
+    /// That also holds without a time, for a restore of the past: it may be meant for the expired records.
+    pub fn protect_records(&mut self, topic: &mut SourceTopic, state_ms: Option<i64>, now_ms: i64) {
         let overrides = TopicOverrides::from_stored(topic.configs.clone());
         let config = TopicConfig::resolve(&overrides, &self.values[1]);
         if !config.cleanup_policy.delete {
@@ -130,7 +131,7 @@ impl TopicConfigs {
             age_ms.saturating_add(retention_ms.max(HOUR_MS)) / HOUR_MS * HOUR_MS + HOUR_MS;
         let mut raised = topic.configs.clone();
         let own = raised.insert(RETENTION_KEY.to_owned(), raised_ms.to_string());
-        if now_ms.saturating_sub(state_ms) <= retention_ms / 2
+        if state_ms.is_some_and(|ms| now_ms.saturating_sub(ms) <= retention_ms / 2)
             || !is_valid(&raised, &self.values[1])
         {
             self.expiring.push(name.clone());
@@ -155,7 +156,12 @@ impl TopicConfigs {
             match is_kept {
                 true => report.notes.push(format!(
                     "{key}={former} was inherited, and is now a config of {names}, because this \
-                     cluster's default is {own}; to let {first} follow the default, run: {}",
+                     cluster's default is {own}; to let {first} follow the default{}, run: {}",
+                    if key.starts_with("retention.") || key == "cleanup.policy" {
+                        ", which may delete its records"
+                    } else {
+                        ""
+                    },
                     alter(first).with("delete-config", &key)
                 )),
                 false => report.warnings.push(format!(
