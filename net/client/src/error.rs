@@ -25,7 +25,7 @@ pub enum ClientError {
         "{address} closed the connection; check the broker's log, and whether the listener requires a SASL login"
     )]
     Closed { address: String },
-    #[error("{address} closed the connection at once; this port probably uses TLS, or is full")]
+    #[error("{address} closed the connection at once, so this port probably uses TLS")]
     NoBroker { address: String },
     #[error(
         "{address} sent {bytes} bytes as the size of a response; it does not speak the Kafka protocol"
