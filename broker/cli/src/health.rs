@@ -18,9 +18,6 @@ use std::collections::BTreeSet;
 use std::thread;
 use std::time::{Duration, Instant};
 
-/// A node of a new cluster may accept connections shortly before it has the first user.
-const REJECTION_WAIT_MAX: Duration = Duration::from_secs(3);
-
 #[derive(Debug, clap::Args)]
 pub struct Args {
     /// Keep checking for up to this many seconds until the cluster is healthy
@@ -73,7 +70,7 @@ pub struct Probes {
 pub fn run(args: &Args) -> Result<()> {
     let target = args.connect.target()?;
     let spinner = progress::spinner("checking the cluster");
-    let (began, mut rejected_since) = (Instant::now(), None);
+    let began = Instant::now();
     let check = loop {
         let client = Client::connect_with(&target.bootstrap, &target.security);
         let check = match client.and_then(|mut client| Check::of(&mut client)) {
@@ -81,10 +78,7 @@ pub fn run(args: &Args) -> Result<()> {
             Err(error @ ClientError::Address { .. }) => return Err(error.into()),
             Err(error) => Check::failed(&error, &args.connect),
         };
-        let is_rejected = check.failure == Some(Failure::Rejected);
-        rejected_since = is_rejected.then(|| rejected_since.unwrap_or_else(Instant::now));
-        let is_final = check.is_healthy()
-            || rejected_since.is_some_and(|since| since.elapsed() >= REJECTION_WAIT_MAX);
+        let is_final = check.is_healthy() || check.failure == Some(Failure::Rejected);
         if is_final || began.elapsed() >= Duration::from_secs(args.wait) {
             break check;
         }

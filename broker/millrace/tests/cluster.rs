@@ -11,6 +11,7 @@ use protocol::messages::{BrokerId, ListOffsetsRequest, MetadataRequest};
 use crate::node::cluster::{Cluster, NODES, wait_ready};
 use crate::node::eventually;
 use crate::node::numbers::{read_numbers, write_number};
+use crate::node::process::CapturedLog;
 use crate::node::requests::{known, name};
 
 /// Writes numbers; those that were retried may be in the log twice and are added to `again`.
@@ -232,17 +233,15 @@ fn a_node_with_a_full_disk_leaves_leadership_to_others() {
 }
 
 #[test]
-fn a_second_directory_with_a_used_node_id_is_rejected_in_one_sentence() {
+fn a_second_directory_with_a_used_node_id_waits_and_does_not_displace_the_first() {
     let mut cluster = Cluster::start();
     cluster.create("t", 1);
     cluster.kill(2);
     let other = cluster.dir.path().join("another");
-    let rejected = cluster.spawn(2, &other).wait_with_output().expect("it exits");
-    assert!(!rejected.status.success());
-    let stderr = String::from_utf8(rejected.stderr).expect("text");
-    let sentence = stderr.lines().find(|line| line.starts_with("millrace: "));
-    let sentence = sentence.unwrap_or_else(|| panic!("no error message in {stderr:?}"));
-    assert!(sentence.contains("node.id=3"), "{sentence}");
+    let mut second = cluster.spawn(2, &other);
+    let log = CapturedLog::of(second.stderr.take().expect("it is piped"));
+    log.wait_for("waiting for this node's id: node.id=3");
+    drop(second);
     cluster.restart(2);
     cluster.wait_in_sync("t");
 }

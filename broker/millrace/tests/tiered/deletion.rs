@@ -39,7 +39,8 @@ fn undoing_a_deletion_returns_the_newest_records_and_group_offsets() {
         write_and_back_up(&node, 0..10);
         write(&mut node.connect(), 10..15);
         succeeds(&node, &["group", "seek", "g", "--topic", "t", "--to", "13"]);
-        assert_eq!(succeeds(&node, &["topic", "delete", "t"]), "deleted topic t\n");
+        let output = succeeds(&node, &["topic", "delete", "t"]);
+        assert!(output.starts_with("deleted topic t\n") && !output.contains("warning"), "{output}");
         succeeds(&node, &["restore", &site.url(), "--topic", "t"]);
         assert_eq!(read(&node.address), Vec::from_iter(0..15));
         assert_eq!(node.client().describe_group("g").unwrap().offsets[0].committed, Some(13));
