@@ -42,16 +42,27 @@ pub(crate) fn loss_at(client: &mut Client, time_ms: i64, topics: &[String]) -> O
 
 /// The time of the newest complete restore point, and a sentence about it.
 pub(crate) fn describe(client: &mut Client) -> (Option<String>, String) {
-    let found = fetch(client, 0, &[]);
-    match found.map(|found| found.points.into_iter().map(|it| it.point).rfind(|it| it.is_complete))
-    {
-        Ok(Some(point)) => {
-            let time = show(point.time_ms);
+    match newest_complete(client) {
+        Ok(Some(time_ms)) => {
+            let time = show(time_ms);
             (Some(time.clone()), format!("the newest complete restore point is {time}"))
         }
         Ok(None) => (None, "the store has no complete restore point".to_owned()),
         Err(error) => (None, error.to_string()),
     }
+}
+
+/// A check reads the manifest of each point, so the newest points are tried first.
+fn newest_complete(client: &mut Client) -> Result<Option<i64>, ClientError> {
+    let all = fetch(client, UNCHECKED, &[])?.points;
+    let recent = [1, 16].into_iter().filter(|count| *count < all.len());
+    for since_ms in recent.map(|count| all[all.len() - count].point.time_ms).chain([0]) {
+        let checked = fetch(client, since_ms, &[])?.points;
+        if let Some(complete) = checked.iter().rfind(|it| it.point.is_complete) {
+            return Ok(Some(complete.point.time_ms));
+        }
+    }
+    Ok(None)
 }
 
 /// The topics that keep a point from being complete.

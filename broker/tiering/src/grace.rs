@@ -11,12 +11,12 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use metadata::{FormatVersion, PartitionId, TopicId};
-use remote_log::{Manifest, ManifestName, PointStore, StoreError};
+use remote_log::{Manifest, ManifestName, StoreError};
 use runtime::Mutant;
 use runtime::task::compute;
 use runtime::time::{Instant, sleep};
 
-use crate::catalog::list_manifests;
+use crate::catalog::{list_manifests, read_manifest};
 use crate::store::Store;
 
 /// A partition at the horizon. The default keeps everything.
@@ -137,7 +137,7 @@ impl GracePeriod {
             if Some(name) == known {
                 break;
             }
-            if let Some(manifest) = bucket.manifest(name).await? {
+            if let Some(manifest) = read_manifest(&bucket, name).await? {
                 let partitions = compute(move || horizons(&manifest)).await;
                 self.horizon.replace(Some((name, partitions)));
                 break;

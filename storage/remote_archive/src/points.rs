@@ -1,12 +1,11 @@
 //! Checks the restore points of a bucket, by the rule of [`remote_log::check_points`].
 
-use std::ops::Range;
 use std::sync::Arc;
 
 use bytes::Bytes;
 use remote_log::{
     BackupNote, CheckedPoint, Holdings, Layout, Manifest, ManifestName, PointStore, SegmentName,
-    Source, StoreError, TopicId, check_points, decode_object,
+    StoreError, check_points, decode_object,
 };
 
 use crate::manifests::Manifests;
@@ -16,22 +15,6 @@ impl Manifests {
     /// The readable restore points, oldest first. Lists every uploaded partition.
     pub fn points(&self) -> Result<Vec<CheckedPoint>, ArchiveError> {
         block_on(check_points(&Reads(self), Layout(&self.directory), &self.names))
-    }
-
-    /// The newest complete one of [`Manifests::points`].
-    pub fn newest_complete(&self) -> Result<Option<ManifestName>, ArchiveError> {
-        Ok(self.points()?.into_iter().rfind(CheckedPoint::is_complete).map(|it| it.name))
-    }
-
-    /// Where a partition has exactly the `offsets` of a point; `None` if nowhere, or they are empty.
-    pub fn source_of(
-        &self,
-        topic: TopicId,
-        index: i32,
-        offsets: Range<i64>,
-    ) -> Result<Option<Source>, ArchiveError> {
-        let (reads, dir) = (Reads(self), Layout(&self.directory).partition(topic, index));
-        block_on(async { reads.holdings(dir).await?.source_of(&reads, &offsets).await })
     }
 }
 

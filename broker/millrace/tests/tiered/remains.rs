@@ -75,8 +75,10 @@ fn trimmed_records_that_a_restore_point_keeps_do_not_return() {
     let cases =
         [("some", "false", 4), ("all", "false", 8), ("tier", "true", 4), ("none", "true", 8)];
     for (topic, tiering, _) in cases {
-        let configs =
-            format!("-c millrace.backup.interval.ms=1000 -c remote.storage.enable={tiering}");
+        // The records are from 1970.
+        let configs = format!(
+            "-c millrace.backup.interval.ms=1000 -c remote.storage.enable={tiering} -c retention.ms=-1"
+        );
         run(&survivor, &format!("topic create {topic} --partitions 1 --replication 1 {configs}"));
         run(&survivor, &format!("partition move {topic} 0 --to 2"));
     }

@@ -85,7 +85,8 @@ pub async fn restore_points(
         if !names.is_empty() {
             // A check takes memory for each partition of each point.
             let _lock = there.one_check.acquire(1).await;
-            checked = check_topics(&bucket, bucket.layout(), names, &selected).await?;
+            let reads = super::stored_manifests::PointReads { bucket: &bucket, newest: &newest };
+            checked = check_topics(&reads, bucket.layout(), names, &selected).await?;
         }
         Ok(StoredPoints {
             checked,

@@ -7,10 +7,10 @@ use std::sync::Arc;
 
 use context::Sharded;
 use metadata::{Image, METADATA_SHARD};
-use remote_log::{CatalogGroup, Manifest, ManifestName, PointStore, StoreError};
+use remote_log::{CatalogGroup, Manifest, ManifestName, StoreError};
 
 use super::error::CustodyError;
-use super::stored_manifests::list;
+use super::stored_manifests::{list, read};
 use super::writer::CatalogWriter;
 use crate::bucket::Bucket;
 
@@ -64,7 +64,7 @@ async fn last_point(
     until_ms: i64,
 ) -> Result<Option<(i64, Arc<Manifest>)>, StoreError> {
     for &name in names.iter().rev().filter(|name| name.time_ms <= until_ms) {
-        if let Some(manifest) = bucket.manifest(name).await? {
+        if let Some(manifest) = read(bucket, name).await? {
             return Ok(Some((name.time_ms, manifest)));
         }
     }

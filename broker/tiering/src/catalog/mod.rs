@@ -27,5 +27,5 @@ pub use lost_offsets::{StoredGroups, stored_groups};
 pub use manifest_writer::ManifestDemand;
 pub use settings::{SecretsState, secrets_key};
 pub(crate) use steward::Steward;
-pub(crate) use stored_manifests::{list as list_manifests, newest_manifest};
+pub(crate) use stored_manifests::{list as list_manifests, newest_manifest, read as read_manifest};
 pub use writer::CatalogWriter;

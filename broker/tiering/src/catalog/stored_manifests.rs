@@ -39,7 +39,7 @@ impl StoredManifests {
         let listing = list(bucket).await?;
         for &name in listing.names().iter().rev() {
             if self.cached(name).is_none()
-                && let Some(manifest) = bucket.manifest(name).await?
+                && let Some(manifest) = read(bucket, name).await?
             {
                 self.remember(name, manifest);
             }
@@ -69,14 +69,30 @@ impl StoredManifests {
     }
 }
 
-impl PointStore for Bucket {
+pub(crate) async fn read(
+    bucket: &Bucket,
+    name: ManifestName,
+) -> Result<Option<Arc<Manifest>>, StoreError> {
+    // The shard checks only the frame; the body may be large.
+    let check = |bytes: Bytes| decode_object::<()>(&bytes).is_ok().then_some(bytes);
+    let bytes = bucket.read_valid(&name.key(bucket.layout()), None, check).await?;
+    Ok(compute(move || decode_object::<Manifest>(&bytes?).ok().map(Arc::new)).await)
+}
+
+/// The reads of a check of restore points.
+pub(super) struct PointReads<'a> {
+    pub bucket: &'a Bucket,
+    pub newest: &'a Newest,
+}
+
+impl PointStore for PointReads<'_> {
     type Error = StoreError;
 
     async fn manifest(&self, name: ManifestName) -> Result<Option<Arc<Manifest>>, StoreError> {
-        // The shard checks only the frame; the body may be large.
-        let check = |bytes: Bytes| decode_object::<()>(&bytes).is_ok().then_some(bytes);
-        let bytes = self.read_valid(&name.key(self.layout()), None, check).await?;
-        Ok(compute(move || decode_object::<Manifest>(&bytes?).ok().map(Arc::new)).await)
+        match self.newest.name == Some(name) {
+            true => Ok(Some(self.newest.manifest.clone())),
+            false => read(self.bucket, name).await,
+        }
     }
 
     async fn pause(&self) {
@@ -84,7 +100,7 @@ impl PointStore for Bucket {
     }
 
     async fn holdings(&self, dir: String) -> Result<Holdings, StoreError> {
-        let objects = self.list_objects(&dir).await?;
+        let objects = self.bucket.list_objects(&dir).await?;
         Ok(compute(move || Holdings::parse(dir, &objects)).await)
     }
 
@@ -93,7 +109,7 @@ impl PointStore for Bucket {
         key: &str,
         segment: SegmentName,
     ) -> Result<Option<BackupNote>, StoreError> {
-        self.read_valid(key, None, |bytes| BackupNote::decode(&bytes, segment).ok()).await
+        self.bucket.read_valid(key, None, |bytes| BackupNote::decode(&bytes, segment).ok()).await
     }
 }
 

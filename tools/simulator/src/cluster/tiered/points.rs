@@ -91,9 +91,8 @@ pub async fn finish(
 
 /// The points of `millrace backup list`, each with those of `topics` that are complete.
 fn listed(archive: &Archive, topics: &BTreeSet<String>) -> Vec<(ManifestName, BTreeSet<String>)> {
-    let newest = archive.manifests.newest_complete().expect("a copy of the bucket responds");
-    let complete = |name| if Some(name) <= newest { topics.clone() } else { BTreeSet::new() };
-    archive.manifests.names.iter().map(|name| (*name, complete(*name))).collect()
+    let points = archive.manifests.points().expect("a copy of the bucket responds");
+    points.iter().map(|it| (it.name, &(topics - &it.lost) - &it.pending)).collect()
 }
 
 impl Points {
@@ -162,16 +161,8 @@ impl Points {
             return Ok(Partitions::new());
         }
         let failed = |error| format!("the complete restore point {name}: {error}");
-        let partitions = match self.restore(&mut archive, name.time_ms, &point, topics) {
-            // A listing cannot see that, and the next upload brings the marker.
-            Err(ArchiveError::DataLoss { source, .. })
-                if matches!(*source, ArchiveError::MarkerMissing) =>
-            {
-                self.cluster.mark("a restore point waited for a transaction's marker");
-                return Ok(Partitions::new());
-            }
-            restored => restored.map_err(|error| failed(error.to_string()))?,
-        };
+        let partitions = self.restore(&mut archive, name.time_ms, &point, topics);
+        let partitions = partitions.map_err(|error| failed(error.to_string()))?;
         partitions.iter().try_for_each(|(at, it)| self.compare(at, &it.0, it.1)).map_err(failed)?;
         self.compare_transactions(objects, &partitions).map_err(failed)?;
         if self.has_right_clocks() {
