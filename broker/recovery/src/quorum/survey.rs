@@ -196,7 +196,7 @@ impl QuorumSurveyor {
             matches!(response, Ok(_) | Err(CallError::Failed(_))).then_some(node)
         });
         let reached = join_all(probes).await.into_iter().flatten().collect();
-        let (node, applied) = (&self.shard.node, self.writer.applied_index());
+        let (node, applied) = (&self.shard.node, self.applied_index());
         let term = |index| Some(self.raft.entry_term(METADATA_GROUP, RaftIndex(index))?.0);
         let survey = MetadataSurvey {
             applied,
@@ -210,11 +210,16 @@ impl QuorumSurveyor {
         Some((survey, node.drives.home().display().to_string()))
     }
 
+    /// The creation of the group occupies index 1, which no log has as an entry.
+    fn applied_index(&self) -> u64 {
+        self.writer.applied_index().max(1)
+    }
+
     /// The metadata at the end of the local log. A follower learns of a commit after the leader has
     /// acted on it, so partitions may depend on those last entries.
     fn salvage(&self) -> Image {
         let mut image = (*self.writer.latest()).clone();
-        let applied = RaftIndex(self.writer.applied_index());
+        let applied = RaftIndex(self.applied_index());
         for (index, payload) in self.raft.control_entries_after(METADATA_GROUP, applied) {
             let mut next = image.clone();
             next.index = index.0;
