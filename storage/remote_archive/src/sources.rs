@@ -53,7 +53,9 @@ impl Sources<'_> {
         let mut backups =
             Backup::candidates(store, dir, &self.generations, reported, is_compacted)?;
         backups.retain(|it| it.end_offset > tiered.uploads.chain.end_offset);
-        let examined = backups.iter().map(|it| self.examine(Some(it), start, None));
+        // A generation that has lost objects stays for the grace period, beside its replacement.
+        let sizes = (backups.len() > 1).then(|| sizes_below(store, dir)).transpose()?;
+        let examined = backups.iter().map(|it| self.examine(Some(it), start, sizes.as_ref()));
         let examined = examined.collect::<Result<Vec<_>, _>>()?.into_iter();
         Ok(examined.min_by_key(|it| Reverse(it.uploads.chain.offset_count())).unwrap_or(tiered))
     }

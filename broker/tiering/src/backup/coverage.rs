@@ -28,6 +28,11 @@ impl Coverage {
             // The store has lost records.
             self.complete_ms = None;
         }
+        // A time in the future, from a clock that was fast, would hold the uploads back until then.
+        let samples = self.samples.iter_mut().map(|(_, at_ms)| at_ms);
+        for at_ms in samples.chain(&mut self.complete_ms).chain([&mut self.since_ms]) {
+            *at_ms = now_ms.min(*at_ms);
+        }
         self.samples.pop_back_if(|(end, _)| *end == high_watermark);
         if self.samples.len() == SAMPLES_MAX {
             self.samples = self.samples.iter().copied().step_by(2).collect();
@@ -77,6 +82,19 @@ mod tests {
         assert_eq!(coverage.age_ms(1_500), 1_500, "the store went back");
         coverage.assume(Some(50));
         assert_eq!(coverage.age_ms(1_500), 1_450);
+    }
+
+    #[test]
+    fn records_age_after_a_clock_has_gone_back() {
+        for assumed in [None, Some(9_000)] {
+            let mut coverage = Coverage::new(9_000);
+            coverage.observe(5, 8, 9_000);
+            coverage.assume(assumed);
+            coverage.observe(5, 9, 100);
+            assert_eq!(coverage.age_ms(400), 300);
+            coverage.observe(8, 9, 500);
+            assert_eq!(coverage.age_ms(500), 400);
+        }
     }
 
     #[test]
