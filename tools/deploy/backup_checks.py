@@ -81,12 +81,15 @@ def unreadable_records(page: Runbook, site: Site) -> Iterator[str]:
     site.type("millrace topic delete orders --yes")
     orders = Topic(site, "orders", 1, f"--replication 1 --config {DAILY_BACKUP}")
     site.type("millrace partition move orders 0 --to 1")
+    # The first records of a partition are uploaded at once.
+    orders.write(site, "first")
+    back_up(site)
     orders.write(site, "unreadable")
     orders.write(site, "readable")
     # A running node would upload the records from its cache.
     site[1].stop()
     [segment] = site[1].root.glob("var/lib/millrace/orders-0/*.log")
-    corrupt(segment, 100)
+    corrupt(segment, segment.read_bytes().index(b"unreadable"))
     site[1].start()
     site[1].type("curl -sf --retry 600 --retry-all-errors --retry-delay 1 http://127.0.0.1:9644/ready")
     command = page.take(UPLOAD)

@@ -49,6 +49,7 @@ def restore_points(page: Runbook, network: Network) -> Iterator[str]:
     yield "a restore point gives exactly its records, despite a timestamp from the future and a later trim"
 
     expect_no_warning(site.type(f"millrace restore {STORE} --topic payments --suffix .then --until {point}"))
+    site.type("millrace acl add --allow User:shop --operation read --topic payments.then")
     ends = traffic.check_stored(at_least, ".then")
     expect([min(pair) for pair in zip(ends, at_most)], ends)
     yield "a point of a topic in use has every record that was acknowledged before it, and none that was sent after it"
@@ -105,7 +106,7 @@ def undo_beside_clients(page: Runbook, site: Site) -> Iterator[str]:
     traffic.expect_no_repeats(committed, delivered)
     yield "the stopped group gets its offsets back, and skips nothing"
     site.type("millrace topic delete orders --yes")
-    follow(site, page, UNDO, "purge", "--all --yes")
+    site.type("millrace backup purge orders --all --yes")
 
 
 def undo_after_reuse(page: Runbook, site: Site) -> Iterator[str]:
@@ -127,6 +128,7 @@ def undo_after_reuse(page: Runbook, site: Site) -> Iterator[str]:
             site.type(f"{command} --yes")
     deleted.check(site)
     expect(sorted(deleted.consume_in_group(site).split()), sorted(unread.split()))
+    site.type("millrace acl add --allow User:shop --operation read --topic orders.new")
     traffic.check_stored(traffic.sent_ends(), ".new")
     yield "the printed commands give the deleted topic its name and offsets back, and keep the new topic's records"
 

@@ -112,7 +112,7 @@ def lost_majority(page: Runbook, network: Network) -> Iterator[str]:
     create_settings(site)
     before = settings(site)
     recover = "millrace cluster recover --lost-nodes 2,3 --data-dir /var/lib/millrace"
-    expect_failure("is alive", lambda: site[1].type(f"{recover} --allow-data-loss"))
+    expect_failure("has not found any node to be down", lambda: site[1].type(f"{recover} --allow-data-loss"))
     scratch.write(site, "first")
     orders.write(site, "last")
     site.cut_power(2, 3)

@@ -56,8 +56,11 @@ class Traffic:
         while not self.is_ending.wait(PAUSE_S):
             # librdkafka's default partitioner.
             self.history[zlib.crc32(str(self.sent).encode()) % PARTITIONS].append(self.sent)
-            self.producer.stdin.write(f"{self.record(self.sent)}\n".encode())
-            self.producer.stdin.flush()
+            try:
+                self.producer.stdin.write(f"{self.record(self.sent)}\n".encode())
+                self.producer.stdin.flush()
+            except BrokenPipeError:
+                return  # kcat exits if its topic is deleted. `finish` checks its exit status.
             self.sent += 1
 
     def stop_feeding(self) -> None:
