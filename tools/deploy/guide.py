@@ -32,10 +32,10 @@ class Command(str):
     sample = ""
 
     def missing_from(self, printed: str) -> list[str]:
-        """The lines of the sample that the command has not printed, whatever their numbers, times and ids."""
+        """The lines of the sample that the command has not printed, whatever their quantities, times and ids."""
 
         def shape(text: str) -> str:
-            return " ".join(re.sub(r"[\w-]{22,}|\d[\d.,:TZ-]*", "#", text).split())
+            return " ".join(re.sub(r"[\w-]{22,}|\d[\d.,:TZ-]*( ([KMG]iB|B|s|min)\b)?", "#", text).split())
 
         shown = [line.strip() for line in self.sample.splitlines()]
         return [line for line in shown if line != "..." and shape(line) not in shape(printed)]
