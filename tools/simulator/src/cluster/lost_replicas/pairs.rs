@@ -97,7 +97,9 @@ impl Loss {
     /// Executes one plan. If its response is late, a node that has rejoined shows its success.
     async fn recover_through_files(&self) {
         let asked = *self.cluster.pick(&self.survivors()).expect("three nodes survive");
-        while !self.lost.iter().any(|node| self.cluster.is_ready(*node)) {
+        let has_joined =
+            |node: &usize| self.cluster.nodes[*node].is_running() && self.cluster.is_ready(*node);
+        while !self.lost.iter().any(has_joined) {
             if let token @ Value::Number(_) = self.request(asked, Value::Null).await["token"].take()
                 && !self.request(asked, token).await["electing"].is_null()
             {
