@@ -55,6 +55,10 @@ impl Damage {
 
 fn flip_a_bit(cluster: &Cluster, objects: &mut Objects, key: &str) {
     let mut bytes = objects[key].to_vec();
+    // The marker of omitted records has only a name.
+    if bytes.is_empty() {
+        return;
+    }
     let at = cluster.below(bytes.len() as u64) as usize;
     bytes[at] ^= 1 << cluster.below(8);
     objects.insert(key.to_owned(), bytes.into());
