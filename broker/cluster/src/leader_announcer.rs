@@ -80,7 +80,9 @@ impl LeaderAnnouncer {
     }
 
     /// Records the groups that a local shard leads, and keeps them for the next round.
-    async fn gather(&self, led: Vec<LeaderAnnouncement>) {
+    async fn gather(&self, mut led: Vec<LeaderAnnouncement>) {
+        // A node that is cut off learns of no later term, and would name itself for good.
+        led.retain(|it| !self.writer.has_ended(it));
         let by_group = led.iter().map(|led| (RaftGroupId(led.group), led.clone()));
         self.led_here.borrow_mut().extend(by_group);
         self.writer.note_leaders(led).await;

@@ -13,6 +13,8 @@
 //!
 //! Group leaders are in the image too, but not in the log: they change without the lock.
 
+use std::cell::RefCell;
+use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
@@ -49,6 +51,8 @@ pub struct MetadataWriter {
     applied: Option<AppliedMetadata>,
     /// Notified when there is an image that not every shard has.
     unpublished: Notify,
+    /// The term in which this node last stepped down from leading each group.
+    ended_terms: RefCell<BTreeMap<RaftGroupId, u64>>,
 }
 
 impl Sharded for MetadataWriter {
@@ -73,6 +77,7 @@ impl MetadataWriter {
             applied: (shard.id == METADATA_SHARD)
                 .then(|| AppliedMetadata::new(images.current(), 0)),
             unpublished: Notify::new(),
+            ended_terms: RefCell::default(),
         })
     }
 
@@ -265,6 +270,19 @@ impl MetadataWriter {
             there.publish_metadata().await;
         };
         self.on(METADATA_SHARD, note).await;
+    }
+
+    /// Records that this node no longer leads a group; on the metadata shard.
+    pub(crate) fn note_step_down(self: &Rc<Self>, group: RaftGroupId, term: u64) {
+        self.ended_terms.borrow_mut().insert(group, term);
+        if self.annotate(|image| image.note_step_down(group, term)) {
+            self.publish_soon();
+        }
+    }
+
+    /// Whether a step-down has overtaken this report of one of the node's shards.
+    pub(crate) fn has_ended(&self, led: &LeaderAnnouncement) -> bool {
+        self.ended_terms.borrow().get(&RaftGroupId(led.group)) == Some(&led.term)
     }
 
     /// Records the announcements of group leaders; on the metadata shard.

@@ -103,9 +103,7 @@ impl ClusterEvents for ReplicaEvents {
     fn became_follower(self: Rc<Self>, group: RaftGroupId, term: u64) {
         let announced = LeaderAnnouncement { group: group.0, leader: None, term, isr: None };
         self.writer.send_to(METADATA_SHARD, move |there| {
-            if there.annotate(|image| image.note_step_down(group, term)) {
-                there.publish_soon();
-            }
+            there.note_step_down(group, term);
             there.spawn(Class::Latency, |writer| async move {
                 writer.note_leaders(vec![announced]).await
             });
