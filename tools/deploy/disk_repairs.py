@@ -99,6 +99,8 @@ def offline_replica(_page: Runbook, cluster: Cluster) -> Iterator[str]:
 def corrupt_records(page: Runbook, cluster: Cluster) -> Iterator[str]:
     transfer, restore, seek, trim = (page.take("Repair corrupt records") for _ in range(4))
     node, orders, ledger = cluster.nodes[0], Topic("orders", [1], BACKED_UP), Topic("ledger", [1, 2, 3])
+    # A restore would ask whether it is to load the deleted topic of an earlier part.
+    type_command("millrace backup purge orders --all --yes")
     orders.write_segments(3)
     ledger.write_segments(3)
     type_command("millrace backup now")
