@@ -1,7 +1,7 @@
 //! Reports to health the partitions that would make a restore lose records or move groups far back.
 //!
 //! Lives on: every shard, for the partitions that it leads. Each pass of the checks collects its
-//! alerts anew, so an alert ends with its cause or with the leadership.
+//! alerts again, so an alert ends with its cause or with the leadership.
 
 use std::collections::BTreeMap;
 
