@@ -97,6 +97,38 @@ fn an_unreadable_last_segment_keeps_a_spill_log_whose_other_batches_the_replica_
 }
 
 #[test]
+fn a_torn_copy_is_deleted_unless_it_has_a_byte_that_the_other_replicas_lack() {
+    let dir = tempfile::tempdir().unwrap();
+    let all = places(dir.path(), &[1, 2, 3]);
+    let quorum = voters(&all);
+    let mut nodes = start_all(&all, &quorum);
+    create(&all[0], "t", 1, 3);
+    write(&all[0], "t", 0..3);
+    let (data, own) = (all[0].home.join("data"), all[0].home.join("data/t-0"));
+    eventually("a flush", || (own.exists() && !stored_bytes(&own).is_empty()).then_some(()));
+    assert!(nodes.remove(0).stop().success());
+    let whole = stored_bytes(&own);
+    let short = whole[..record::layout::BATCH_OVERHEAD + 1].to_vec();
+    let holed = [&[0; 30], &whole[30..], &[0; 500]].concat();
+    let mut other = holed.clone();
+    other[whole.len() - 2] ^= 0x55;
+    let mut left = Vec::new();
+    for (id, segment) in [&short, &holed, &other].into_iter().enumerate() {
+        for name in [spill_name(&own, id), format!("t-0.{id}-unconfirmed-stray")] {
+            left.push(data.join(name));
+            copy_dir(&own, &left[left.len() - 1]);
+            fs::write(left[left.len() - 1].join(FIRST_SEGMENT), segment).unwrap();
+        }
+    }
+    let _first = all[0].start(&quorum);
+    let kept = eventually("all are examined", || {
+        let kept = left.iter().all(|it| !it.exists()).then(|| strays(&all[0]))?;
+        kept.iter().all(|it| !it.to_string_lossy().contains("unconfirmed")).then_some(kept)
+    });
+    assert_eq!(Vec::from_iter(kept.iter().map(|dir| stored_bytes(dir))), [other.clone(), other]);
+}
+
+#[test]
 fn the_old_directory_of_a_move_is_kept_only_if_it_has_more_than_the_replica() {
     let dir = tempfile::tempdir().unwrap();
     let place = &places(dir.path(), &[1])[0];

@@ -11,7 +11,7 @@ use std::ops::Range;
 use std::path::Path;
 
 use cluster::CHUNK_BYTES;
-use local_store::log::{Holes, ReadRequest};
+use local_store::log::{Holes, ReadBatches, ReadRequest};
 use metadata::PartitionId;
 use replica::{OtherSources, ReadError};
 
@@ -47,7 +47,7 @@ impl MarkedOffsets {
                 continue;
             }
             match read_chunk(peers, id, offset).await {
-                Ok(next) => offsets.start = next,
+                Ok(read) => offsets.start = read.next_offset,
                 Err(finding) => return finding,
             }
         }
@@ -55,18 +55,18 @@ impl MarkedOffsets {
     }
 }
 
-/// Reads valid batches from any other node, and returns the offset after them.
+/// Reads valid batches from any other node.
 pub(super) async fn read_chunk(
     peers: &OtherSources,
     id: PartitionId,
     offset: i64,
-) -> Result<i64, Finding> {
+) -> Result<ReadBatches, Finding> {
     let request =
         ReadRequest { offset, bytes_max: CHUNK_BYTES, min_one_batch: true, offset_end: i64::MAX };
     let read = peers.read(id, request, ReadError::Corrupt).await;
     runtime::task::yield_now().await;
     match read {
-        Ok(read) if read.next_offset > offset => Ok(read.next_offset),
+        Ok(read) if read.next_offset > offset => Ok(read),
         Err(ReadError::Corrupt) => Err(Finding::Lost),
         Ok(_) | Err(_) => Err(Finding::Unknown),
     }

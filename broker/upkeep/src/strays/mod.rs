@@ -10,6 +10,7 @@
 mod list;
 mod marked;
 mod scan;
+mod torn;
 mod unconfirmed;
 
 pub(crate) use list::StrayCounter;

@@ -9,7 +9,8 @@
 //! - If the partition has both and no hole between them, or has released them, the stray is
 //!   deleted.
 //! - If it has another batch in the place of one, or no replica can read some of the stray's
-//!   records, the stray stays for an operator. `marked.rs` checks its unrepairable segments.
+//!   records, the stray stays for an operator. `marked.rs` checks its unrepairable segments, and
+//!   `torn.rs` those after its last valid batch.
 //! - A stray of uncommitted Raft entries yields to the batches of a later leader, as those entries
 //!   would have.
 //! - Until it has reached their offsets, the stray is listed like any other.
@@ -26,8 +27,8 @@ use std::time::Duration;
 use cluster::{CheckpointedEnds, Peers};
 use context::{Images, Router, ShardContext, Sharded};
 use local_store::log::{
-    DirOwner, HoleKind, Holes, LastBatch, LogError, LogStore, PARTITION_METADATA, Proof,
-    ReadRequest, RenameReason, UNCOMMITTED_PREFIX, first_batch_in, last_batch_in, owner_of_dir,
+    DirOwner, HoleKind, Holes, LogError, LogStore, PARTITION_METADATA, Proof, ReadRequest,
+    RenameReason, UNCOMMITTED_PREFIX, first_batch_in, owner_of_dir,
 };
 use metadata::{PartitionId, TopicId};
 use record::BatchHeader;
@@ -41,6 +42,7 @@ use runtime::task::yield_if_slice_used;
 use runtime::time::sleep;
 
 use super::marked::{MarkedOffsets, read_chunk};
+use super::torn::TornSegments;
 use crate::log_start_peers::{REPLICA_WAIT_MAX, log_start_of_peers};
 
 /// Short, so that new records at a stray's offsets are seen before they are compacted or deleted.
@@ -92,18 +94,18 @@ impl Sample {
 
 /// What is kept of a stray between rounds.
 struct Contents {
-    batches: Batches,
+    /// A stray has none if it holds no data, or if a crash left it without its topic's id: nothing is
+    /// truncated before that is written.
+    batches: Option<Batches>,
     marked: MarkedOffsets,
 }
 
 /// What a stray offers for a comparison.
-#[derive(Clone, Copy)]
-enum Batches {
-    /// It has none, or a crash left it without its topic's id: nothing is truncated before that is
-    /// written.
-    None,
-    Unreadable,
-    Sampled(Sample),
+struct Batches {
+    id: PartitionId,
+    /// Absent if no batch is valid.
+    sample: Option<Sample>,
+    torn: TornSegments,
 }
 
 /// A listing of the drives that the task has yet to take.
@@ -174,18 +176,22 @@ impl UnconfirmedStrays {
         let Contents { batches, marked } = match contents {
             Some(known) => known,
             None => {
-                let batches = read_sample(dir).await?;
+                let batches = read_batches(dir).await?;
                 let Ok(marked) = MarkedOffsets::of(dir).await else { return Ok(false) };
                 contents.insert(Contents { batches, marked })
             }
         };
-        let finding = match *batches {
-            Batches::Sampled(sample) => {
-                let of_marked = self.examine_marked(sample.id, marked).await;
-                of_marked.max(self.examine(dir, sample).await)
+        let finding = match batches {
+            Some(Batches { id, sample, torn }) => {
+                let of_marked = self.examine_marked(*id, marked).await;
+                let of_rest = of_marked.max(self.examine_torn(*id, torn).await);
+                match sample {
+                    Some(sample) => of_rest.max(self.examine(dir, *sample).await),
+                    None => of_rest,
+                }
             }
-            Batches::None if marked.first().is_none() => Finding::Redundant,
-            Batches::None | Batches::Unreadable => Finding::Lost,
+            None if marked.first().is_none() => Finding::Redundant,
+            None => Finding::Lost,
         };
         match finding {
             Finding::Unknown => return Ok(false),
@@ -216,6 +222,20 @@ impl UnconfirmedStrays {
             // The upload may have skipped them.
             Some(start) if start > first && topic.config.wants_cold_log() => Finding::Lost,
             Some(start) => marked.search(&self.read_fallback, id, start).await,
+        }
+    }
+
+    async fn examine_torn(&self, id: PartitionId, torn: &mut TornSegments) -> Finding {
+        let image = self.images.current();
+        if torn.is_empty() || is_deleted(&image, id.topic) {
+            return Finding::Redundant;
+        }
+        if image.placement_by_id(id).is_none() || self.peers.other_replicas(id).is_empty() {
+            return Finding::Lost;
+        }
+        match log_start_of_peers(&self.peers, id).await {
+            Some(start) => torn.search(&self.read_fallback, id, start.end_offset()).await,
+            None => Finding::Unknown,
         }
     }
 
@@ -279,7 +299,7 @@ impl UnconfirmedStrays {
                 return Finding::Unknown;
             }
             match read_chunk(&self.read_fallback, id, offset).await {
-                Ok(next) => offset = next,
+                Ok(read) => offset = read.next_offset,
                 Err(finding) => return finding,
             }
         }
@@ -322,29 +342,28 @@ impl Sharded for UnconfirmedStrays {
     }
 }
 
-async fn read_sample(dir: &Path) -> Result<Batches, LogError> {
+async fn read_batches(dir: &Path) -> Result<Option<Batches>, LogError> {
     let topic = match owner_of_dir(dir).await? {
         DirOwner::Topic(topic) => TopicId(topic),
-        DirOwner::Unfinished(_) => return Ok(Batches::None),
+        DirOwner::Unfinished(_) => return Ok(None),
         DirOwner::Unknown => match fs::exists(dir.join(PARTITION_METADATA)).await {
-            Ok(false) => return Ok(Batches::None),
+            Ok(false) => return Ok(None),
             // No topic has this id, so a stray with a corrupt file stays.
             Ok(true) | Err(_) => TopicId([0; 16]),
         },
     };
-    let last = match last_batch_in(dir).await? {
-        LastBatch::Found(last) => last,
-        LastBatch::Empty => return Ok(Batches::None),
-        LastBatch::Unreadable => return Ok(Batches::Unreadable),
+    let (torn, last) = TornSegments::of(dir).await?;
+    let name = dir.file_name().unwrap_or_default().to_string_lossy();
+    // No partition has this index, so a stray that was renamed stays.
+    let id = PartitionId { topic, index: index_of_stray(&name).unwrap_or(-1) };
+    let Some(last) = last else {
+        return Ok((!torn.is_empty()).then_some(Batches { id, sample: None, torn }));
     };
     let first = first_batch_in(dir).await?.unwrap_or(last);
     // No checksum covers the base offset, which a power loss may have zeroed.
     let last = if last.base_offset < first.base_offset { first } else { last };
-    let name = dir.file_name().unwrap_or_default().to_string_lossy();
-    // No partition has this index, so a stray that was renamed stays.
-    let index = index_of_stray(&name).unwrap_or(-1);
     let is_replaceable = name.starts_with(UNCOMMITTED_PREFIX);
-    Ok(Batches::Sampled(Sample { id: PartitionId { topic, index }, first, last, is_replaceable }))
+    Ok(Some(Batches { id, sample: Some(Sample { id, first, last, is_replaceable }), torn }))
 }
 
 /// Compares a batch of a stray with the first committed batch that reaches its last offset.
