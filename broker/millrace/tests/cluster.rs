@@ -241,7 +241,8 @@ fn a_second_directory_with_a_used_node_id_waits_and_does_not_displace_the_first(
     let mut second = cluster.spawn(2, &other);
     let log = CapturedLog::of(second.stderr.take().expect("it is piped"));
     log.wait_for("waiting for this node's id: node.id=3");
-    drop(second);
+    second.crash().expect("it still waits");
+    assert!(second.ready_line().is_err(), "the waiting node has accepted clients");
     cluster.restart(2);
     cluster.wait_in_sync("t");
 }

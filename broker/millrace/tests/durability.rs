@@ -182,7 +182,7 @@ fn a_corrupt_wal_fails_startup_with_file_and_position() {
         let stderr = rejected(data.path(), &["millrace.shards=1"]);
         let place = format!("00000000000000000001.wal is corrupt at {frame}:");
         assert!(stderr.contains(&place), "{kind:?}: {stderr}");
-        assert!(stderr.contains("millrace cluster remove"), "{kind:?}: {stderr}");
+        assert!(stderr.contains("millrace cluster recover"), "{kind:?}: {stderr}");
     }
 }
 

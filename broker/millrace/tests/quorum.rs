@@ -294,10 +294,12 @@ fn a_dead_node_can_be_unregistered_and_its_id_is_free_once_no_partition_uses_it(
     // A new directory must not take over an id whose replicas it does not have.
     let again = places(dir.path(), &[3]);
     let three = again[0].waiting(&servers(&[&all[0], &all[1]]), "replicas of 1 partitions");
+    assert_eq!(members(&all[0]), left);
     let mut client = Client::connect(&all[0].address()).expect("the node accepts");
     client.delete_topic("spread").expect("the topic is deleted");
     let three = three.ready();
-    eventually("it takes the vacant vote", || (members(&all[0]).0.len() == 3).then_some(()));
+    let whole = (BTreeSet::from([1, 2, 3]), BTreeSet::new());
+    eventually("it takes the vacant vote", || (members(&all[0]) == whole).then_some(()));
     create(&all[1], "again", 2, 3);
     write(&all[1], "again", 0..10);
     // The id now belongs to the new directory, so the old one is rejected.

@@ -93,6 +93,7 @@ impl Place {
     pub fn waiting(&self, quorum: &str, words: &str) -> Starting {
         let (starting, log) = Node::spawn_listening(self.command(quorum, &[]));
         log.wait_for("waiting for this node's id");
+        log.wait_for(&format!("node.id={}", self.id));
         log.wait_for(words);
         starting
     }

@@ -115,11 +115,8 @@ fn the_interval_uploads_by_itself_and_the_metric_shows_a_store_that_is_gone() {
     assert_eq!(read(&restored(&site, "new", &[]).0.address), Vec::from_iter(0..6));
 }
 
-#[test]
-fn a_compacted_topic_is_restored_without_its_deleted_keys_and_its_backup_stays_small() {
-    let mut site = Site::new();
-    site.settings.push("log.cleaner.backoff.ms=20".to_owned());
-    let (node, _log) = site.start("lost");
+/// Creates the compacted topic `t` with the keys 0, 1 and 2.
+pub fn create_compacted(node: &Node) {
     let compacted = [
         RARELY[0],
         ("cleanup.policy", "compact"),
@@ -127,12 +124,12 @@ fn a_compacted_topic_is_restored_without_its_deleted_keys_and_its_backup_stays_s
         ("min.cleanable.dirty.ratio", "0.01"),
         ("delete.retention.ms", "1"),
     ];
-    create(&node, "t", 1, &compacted);
+    create(node, "t", 1, &compacted);
     write_large(&node.address, 0..3);
-    succeeds(&node, &["backup", "now"]);
-    let first = generations(&site);
+}
 
-    // The tombstone is gone before the next upload.
+/// Deletes key 0, and waits until the cleaner has removed its tombstone too.
+pub fn compact_away_first_key(node: &Node) {
     write_record(&node.address, 0, 0, None);
     eventually("the purge of the tombstone", || {
         write_large(&node.address, 1..3);
@@ -140,6 +137,19 @@ fn a_compacted_topic_is_restored_without_its_deleted_keys_and_its_backup_stays_s
             node.client().reader("t", None, client::Start::Beginning).unwrap().read().unwrap();
         (records[0].offset > 3).then_some(())
     });
+}
+
+#[test]
+fn a_compacted_topic_is_restored_without_its_deleted_keys_and_its_backup_stays_small() {
+    let mut site = Site::new();
+    site.settings.push("log.cleaner.backoff.ms=20".to_owned());
+    let (node, _log) = site.start("lost");
+    create_compacted(&node);
+    succeeds(&node, &["backup", "now"]);
+    let first = generations(&site);
+
+    // The tombstone is gone before the next upload.
+    compact_away_first_key(&node);
     succeeds(&node, &["backup", "now"]);
     eventually("a new generation only", || generations(&site).is_disjoint(&first).then_some(()));
     let (new, _) = restored(&site, "new", &[]);

@@ -2,12 +2,14 @@
 
 use serde_json::{Value, json};
 
-use super::backup::{RARELY, generations, restored, write_and_back_up};
+use super::backup::{
+    RARELY, compact_away_first_key, create_compacted, generations, restored, write_and_back_up,
+};
 use super::site::{Site, succeeds};
 use super::tiers::*;
 use crate::node::records::create;
 use crate::node::requests::alter_topic;
-use crate::node::segments::{fetch_keys, write_large, write_record};
+use crate::node::segments::fetch_keys;
 use crate::node::{Node, eventually};
 
 const GRACE_KEY: &str = "millrace.backup.deleted.retention.ms";
@@ -111,22 +113,9 @@ fn a_replaced_generation_keeps_its_points_and_revives_no_key() {
     for is_purged in [false, true] {
         let site = site();
         let (node, _log) = site.start("lost");
-        let compacted = [
-            RARELY[0],
-            ("cleanup.policy", "compact"),
-            ("internal.segment.bytes", "250000"),
-            ("min.cleanable.dirty.ratio", "0.01"),
-            ("delete.retention.ms", "1"),
-        ];
-        create(&node, "t", 1, &compacted);
-        write_large(&node.address, 0..3);
+        create_compacted(&node);
         let (time, first) = (back_up(&node), generations(&site));
-        write_record(&node.address, 0, 0, None);
-        eventually("the purge of the tombstone", || {
-            write_large(&node.address, 1..3);
-            let reader = node.client().reader("t", None, client::Start::Beginning).unwrap().read();
-            (reader.unwrap()[0].offset > 3).then_some(())
-        });
+        compact_away_first_key(&node);
         let later = back_up(&node);
         assert_eq!(verdict(&site, &node, &time), json!([true, []]));
         let keys =
