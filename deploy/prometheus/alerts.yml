@@ -29,7 +29,7 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $value }} node(s) are fenced."
+          summary: "{{ $value }} node(s) are down."
           runbook: docs/operate/runbooks.md#millracenodesfenced
       - alert: MillraceNodeStale
         expr: millrace_metadata_stale > 0 unless millrace_metadata_unreachable > 0

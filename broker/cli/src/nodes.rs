@@ -35,7 +35,9 @@ pub fn run(connect: &Connect) -> Result<()> {
     let mut registered = client.registered_nodes()?;
     let voters = match client.voters() {
         Err(error) if error.code() == Some(ErrorCode::NotLeaderOrFollower) => {
-            note("millrace: no majority of the metadata voters responds; start the offline ones");
+            note(
+                "millrace: no majority of the metadata voters responds; start those that are down",
+            );
             None
         }
         voters => Some(voters?),

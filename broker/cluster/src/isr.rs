@@ -51,7 +51,7 @@ impl LagBounds {
 /// Why a follower left the ISR.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum Departure {
-    #[error("its node is fenced or disconnected")]
+    #[error("its node is down or disconnected")]
     Unreachable,
     #[error("it needs entries that are no longer in the leader's log")]
     NeedsSnapshot,

@@ -244,10 +244,10 @@ test('the latency chart leads to the flight recorder', async () => {
 // The tests of the API stop a node; this cluster has only one.
 test('a page shows the other nodes while one is missing, and its totals do not look healthy', async () => {
   for (const [route, texts] of Object.entries({ drives: [`${folder}/a`, '2 of 3+'], transactions: ['billing/1', 'Unknown'] })) {
-    const json = { ...(await api('GET', route)), failures: [{ node: 2, error: 'it is offline' }] };
+    const json = { ...(await api('GET', route)), failures: [{ node: 2, error: 'it is down' }] };
     await page.route(`**/api/${route}`, (request) => request.fulfill({ json }));
     await open(route);
-    for (const text of ['This page lacks the data of node 2: it is offline.', ...texts]) await see(text);
+    for (const text of ['This page lacks the data of node 2: it is down.', ...texts]) await see(text);
     await screenshot(`${route}-node-down`);
     await page.unroute(`**/api/${route}`);
   }

@@ -60,7 +60,7 @@ test('an outage begins with whether clients are served, and with the nodes', asy
   await open('overview');
   await see('Problem 11.');
   assert.equal(await page.locator('main .notice').first().textContent(), `C${message.slice(1)}.`);
-  assert.match((await page.locator('tbody tr').first().textContent()) ?? '', /^3Offline/);
+  assert.match((await page.locator('tbody tr').first().textContent()) ?? '', /^3Down/);
   assert.ok(await page.locator('main table').evaluate((table) => table.getBoundingClientRect().bottom <= window.innerHeight));
   assert.ok(await page.locator('.brand .cluster').evaluate((id) => id.clientHeight < 20), 'the id of the cluster takes one line');
   await screenshot('outage');

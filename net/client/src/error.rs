@@ -135,7 +135,7 @@ fn explain(code: ErrorCode) -> &'static str {
             "this user is not allowed to; an administrator can grant it with `millrace acl add`"
         }
         ErrorCode::NotController => {
-            "no majority of the metadata voters responds; start the offline ones"
+            "no majority of the metadata voters responds; start those that are down"
         }
         _ => "the broker rejected the request",
     }

@@ -196,6 +196,6 @@ fn node_id(name: &str) -> Outcome<NodeId> {
 
 async fn metadata_voters(cluster: &Cluster<'_>) -> Outcome<MetadataVoters> {
     let report = cluster.quorum_report().await;
-    let message = "no majority of the metadata voters responds; start the offline ones";
+    let message = "no majority of the metadata voters responds; start those that are down";
     Ok(report.ok_or(ApiError::new(ErrorCode::NotController, message))?.metadata_voters())
 }

@@ -180,7 +180,7 @@ impl Balancer {
             self.shard.metrics.balancer_moves_cancelled.add(moves);
             tracing::info!(
                 moves,
-                "the balancer cancelled its moves: it was stopped, or a node is fenced"
+                "the balancer cancelled its moves: it was stopped, or a node is down"
             );
         }
     }

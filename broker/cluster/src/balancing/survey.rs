@@ -142,7 +142,7 @@ pub(super) fn is_healthy(placement: &PartitionPlacement) -> bool {
 /// says little about the load that it will have.
 pub(super) fn obstacle(image: &Image) -> Option<String> {
     if let Some((node, _)) = image.brokers().find(|(_, node)| node.fenced) {
-        return Some(format!("node {} is fenced", node.0));
+        return Some(format!("node {} is down", node.0));
     }
     if let Some(node) = image.nodes_in_maintenance().next() {
         return Some(format!("node {} is in maintenance", node.0));

@@ -36,7 +36,7 @@ fn a_console_reads_from_other_nodes_drains_one_and_reports_its_loss() {
         (state["nodes"][2]["replicas"] == 0 && state["partitions"] == json!([])).then_some(())
     });
     cluster.kill(2);
-    eventually("node 3 is offline", || {
+    eventually("node 3 is down", || {
         (console.get("overview")["nodes"][2]["online"] == false).then_some(())
     });
     assert_eq!(found(), 6);

@@ -78,6 +78,6 @@ fn pages_show_the_other_nodes_while_one_is_down() {
     assert_eq!(column(&console.get("configs")["nodes"], "online"), json!([true, true, false]));
     for request in ["GET /api/drives/3", "GET /api/configs/3", "PATCH /api/configs/3"] {
         let reply = console.send(request, "{}");
-        assert!(reply.status == 503 && reply.json["error"] == "node 3 is offline", "{request}");
+        assert!(reply.status == 503 && reply.json["error"] == "node 3 is down", "{request}");
     }
 }

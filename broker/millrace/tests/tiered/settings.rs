@@ -303,5 +303,5 @@ fn the_configs_of_a_node_come_back_only_on_request_and_without_its_drives() {
 
     let (other, _log) = Node::start_listening(&site.path("other"), 1, &["node.id=77"]);
     let output = succeeds(&other, &["restore", &url, "--settings-only", "--node-configs"]);
-    assert!(output.contains(&format!("the configs of node {id}, which is not live")), "{output}");
+    assert!(output.contains(&format!("the configs of node {id}, which is down")), "{output}");
 }

@@ -2,7 +2,7 @@
 //!
 //! - Deleted topics: a crash between the commit of a deletion and the renaming of the directories
 //!   leaves them, and later starts would keep them forever. Kafka calls them stray partitions.
-//! - Partitions that were reassigned to other nodes while this node was offline, even if they are
+//! - Partitions that were reassigned to other nodes while this node was down, even if they are
 //!   being reassigned back.
 //!
 //! Lives on: the metadata shard, once per start, with the image in which this node is registered,
@@ -218,7 +218,7 @@ impl StrayDirs {
             Ok(_) if aside == RenameReason::Stray => {}
             Ok(_) => tracing::info!(
                 partitions = dirs.len(),
-                "removing files of partitions that were reassigned while this node was offline"
+                "removing files of partitions that were reassigned while this node was down"
             ),
             // They stay blocked: a returning partition would mistake these files for its own.
             Err(error) => {

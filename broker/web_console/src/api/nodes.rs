@@ -42,7 +42,7 @@ impl Nodes {
         let name = call.name();
         match self.all.iter().find(|(id, _)| name.parse() == Ok(*id)) {
             Some((id, true)) => Ok(*id),
-            Some((id, false)) => Err(ApiError::Unavailable(format!("node {id} is offline"))),
+            Some((id, false)) => Err(ApiError::Unavailable(format!("node {id} is down"))),
             None => Err(ApiError::NotFound(format!("node {name} does not exist"))),
         }
     }
@@ -61,7 +61,7 @@ impl Nodes {
                 Some(Err(error)) => {
                     failures.push(Failure { node, error: ApiError::from(error).to_string() });
                 }
-                None => failures.push(Failure { node, error: "it is offline".to_owned() }),
+                None => failures.push(Failure { node, error: "it is down".to_owned() }),
             }
         }
         Ok((responses, failures))

@@ -35,7 +35,7 @@ export function configsPage(view) {
   if (isCluster) root.append(h('p', 'muted', 'These keys can change without a restart. A value set here replaces that of each node’s file.'), table.element);
   view.root.append(heading('Configs'));
   const refresh = live(view, 'configs', REFRESH_MS, [scopes, root], (/** @type {BrokerConfigs} */ { nodes, configs }) => {
-    const labels = Object.fromEntries(nodes.map(({ id, online }) => [id, `Node ${id}${online ? '' : ' (offline)'}`]));
+    const labels = Object.fromEntries(nodes.map(({ id, online }) => [id, `Node ${id}${online ? '' : ' (down)'}`]));
     if (shownTabs !== JSON.stringify(labels)) {
       shownTabs = JSON.stringify(labels);
       // An object lists its numeric keys first.

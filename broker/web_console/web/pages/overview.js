@@ -125,7 +125,7 @@ function nodeTable() {
       {
         title: 'Status',
         cell: (node) => [
-          node.online ? badge('Online', 'good') : badge('Offline', 'bad'),
+          node.online ? badge('Online', 'good') : badge('Down', 'bad'),
           node.isController && badge('Metadata leader', 'info'),
           !node.broker && badge('Controller only'),
         ],

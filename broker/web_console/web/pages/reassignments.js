@@ -52,7 +52,7 @@ export function reassignmentsPage(view) {
       {
         title: 'Status',
         cell: (node) => [
-          node.online ? badge('Online', 'good') : badge('Offline', 'bad'),
+          node.online ? badge('Online', 'good') : badge('Down', 'bad'),
           node.replicas > 0 && node.removing === node.replicas && badge('Draining', 'warn'),
           node.replicas + node.adding === 0 && badge('No replicas'),
         ],

@@ -36,7 +36,7 @@ impl BrokerConfigs {
         for (&node, configs) in &self.0 {
             if let Some(id) = node.filter(|id| live.iter().all(|it| it.id != *id)) {
                 warnings.push(format!(
-                    "not restored: the configs of node {id}, which is not live: {}",
+                    "not restored: the configs of node {id}, which is down or unknown: {}",
                     listed(configs)
                 ));
                 continue;
