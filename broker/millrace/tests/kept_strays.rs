@@ -103,21 +103,37 @@ fn a_torn_copy_is_deleted_unless_it_has_a_byte_that_the_other_replicas_lack() {
     let quorum = voters(&all);
     let mut nodes = start_all(&all, &quorum);
     create(&all[0], "t", 1, 3);
-    write(&all[0], "t", 0..3);
+    for number in 0..3 {
+        write(&all[0], "t", number..number + 1);
+    }
     let (data, own) = (all[0].home.join("data"), all[0].home.join("data/t-0"));
-    eventually("a flush", || (own.exists() && !stored_bytes(&own).is_empty()).then_some(()));
+    let whole = eventually("a flush of all batches", || {
+        let stored = own.exists().then(|| stored_bytes(&own))?;
+        (record::batches(&stored).flatten().count() == 3).then_some(stored)
+    });
     assert!(nodes.remove(0).stop().success());
-    let whole = stored_bytes(&own);
-    let short = whole[..record::layout::BATCH_OVERHEAD + 1].to_vec();
+    let third = whole.len() / 3;
+    let short = |at: usize| whole[at * third..][..record::layout::BATCH_OVERHEAD + 1].to_vec();
     let holed = [&[0; 30], &whole[30..], &[0; 500]].concat();
-    let mut other = holed.clone();
+    let (mut other, mut other_before) = (holed.clone(), whole[..2 * third].to_vec());
     other[whole.len() - 2] ^= 0x55;
+    other_before[2 * third - 2] ^= 0x55;
+    // The segments at offsets 0 and 2.
+    let cases = [
+        (short(0), vec![]),
+        (holed, vec![]),
+        (whole[..2 * third].to_vec(), short(2)),
+        (other.clone(), vec![]),
+        (other_before.clone(), short(2)),
+    ];
     let mut left = Vec::new();
-    for (id, segment) in [&short, &holed, &other].into_iter().enumerate() {
+    for (id, (first, second)) in cases.iter().enumerate() {
         for name in [spill_name(&own, id), format!("t-0.{id}-unconfirmed-stray")] {
-            left.push(data.join(name));
-            copy_dir(&own, &left[left.len() - 1]);
-            fs::write(left[left.len() - 1].join(FIRST_SEGMENT), segment).unwrap();
+            let copy = data.join(name);
+            copy_dir(&own, &copy);
+            fs::write(copy.join(FIRST_SEGMENT), first).unwrap();
+            fs::write(copy.join("00000000000000000002.log"), second).unwrap();
+            left.push(copy);
         }
     }
     let _first = all[0].start(&quorum);
@@ -125,7 +141,10 @@ fn a_torn_copy_is_deleted_unless_it_has_a_byte_that_the_other_replicas_lack() {
         let kept = left.iter().all(|it| !it.exists()).then(|| strays(&all[0]))?;
         kept.iter().all(|it| !it.to_string_lossy().contains("unconfirmed")).then_some(kept)
     });
-    assert_eq!(Vec::from_iter(kept.iter().map(|dir| stored_bytes(dir))), [other.clone(), other]);
+    let mut kept = Vec::from_iter(kept.iter().map(|dir| stored_bytes(dir)));
+    kept.sort();
+    let hidden = [other_before, short(2)].concat();
+    assert_eq!(kept, [other.clone(), other, hidden.clone(), hidden]);
 }
 
 #[test]

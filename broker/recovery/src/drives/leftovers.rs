@@ -253,7 +253,7 @@ async fn has_more_than(old: &Path, own: &Partition) -> Result<bool, LogError> {
     let old_end = match last_batch_in(old).await? {
         LastBatch::Found(last) => last.next_offset(),
         LastBatch::Empty => return Ok(false),
-        LastBatch::Unreadable(_) => return Ok(true),
+        LastBatch::Unreadable => return Ok(true),
     };
     let stored = Holes::in_dir(&own.dir()).await.unwrap_or_default();
     let has_hole = stored.of(HoleKind::Placeholder).any(|hole| hole.start < old_end);
@@ -285,6 +285,6 @@ async fn has_last_batch(own: &Partition, old: &Path) -> Result<bool, LogError> {
             last.next_offset() <= own.log_summary().start_offset || own.has_flushed(&last).await
         }
         LastBatch::Empty => true,
-        LastBatch::Unreadable(_) => false,
+        LastBatch::Unreadable => false,
     })
 }

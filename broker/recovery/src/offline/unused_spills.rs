@@ -105,7 +105,7 @@ impl UnusedSpills {
         let (last, image) = (last_batch_in(spill).await?, self.images.current());
         let last = match last {
             LastBatch::Found(last) => last,
-            LastBatch::Unreadable(_) if !is_deleted(&image, id.topic) => {
+            LastBatch::Unreadable if !is_deleted(&image, id.topic) => {
                 let has_peers = image.placement_by_id(id).is_some()
                     && self.membership.has_other_replicas(id)
                     && !image.may_have_lost_topics();
@@ -114,7 +114,7 @@ impl UnusedSpills {
                     false => RenameReason::Stray,
                 });
             }
-            LastBatch::Unreadable(_) | LastBatch::Empty => return Ok(deletion),
+            LastBatch::Unreadable | LastBatch::Empty => return Ok(deletion),
         };
         let is_obsolete = match image.placement_by_id(id) {
             None => is_deleted(&image, id.topic),

@@ -1,65 +1,43 @@
-//! Decides whether the segments without a valid batch at the end of a stray are torn copies of the
-//! partition's records.
+//! Decides whether a stray whose last segment has no valid batch is a torn copy of the partition.
 //!
-//! A corrupt header hides intact batches, so such a segment has no known end offset. A power cut only
-//! shortens unsynced data or leaves zeros in it. The segment is therefore redundant if each of its
-//! other bytes is the one that another node has in that place.
+//! A corrupt header hides intact batches, so such a stray has no known end offset. A power cut only
+//! shortens unsynced data or leaves zeros in it. The stray is therefore redundant if each of its
+//! other bytes, from the log start offset on, is the one that another node has in that place.
 //!
 //! Lives on: the metadata shard, in the task of `unconfirmed.rs`.
 
-use std::ops::Range;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
-use local_store::log::{LastBatch, LogError, last_batch_before};
+use local_store::log::{LogError, SegmentBytes, bytes_from};
 use metadata::PartitionId;
-use record::BatchHeader;
 use replica::OtherSources;
 use runtime::fs::{File, OpenOptions};
 
 use super::marked::read_chunk;
 use super::unconfirmed::Finding;
 
-/// The part of a segment that has yet to be compared.
-struct Rest {
-    path: PathBuf,
-    /// Where the batch at the first of `bytes` would begin.
-    offset: i64,
-    bytes: Range<u64>,
-}
+/// The bytes of a stray that have yet to be compared, last first.
+#[derive(Default)]
+pub(super) struct TornCopy(Vec<SegmentBytes>);
 
-/// The segments after a stray's last valid batch that hold data.
-pub(super) struct TornSegments(Vec<Rest>);
-
-impl TornSegments {
-    /// Also returns that last valid batch.
-    pub async fn of(dir: &Path) -> Result<(TornSegments, Option<BatchHeader>), LogError> {
-        let mut torn: Vec<Rest> = Vec::new();
-        loop {
-            match last_batch_before(dir, torn.last().map_or(i64::MAX, |it| it.offset)).await? {
-                LastBatch::Found(last) => return Ok((TornSegments(torn), Some(last))),
-                LastBatch::Empty => return Ok((TornSegments(torn), None)),
-                LastBatch::Unreadable(segment) => torn.push(Rest {
-                    path: segment.path_in(dir),
-                    offset: segment.base_offset,
-                    bytes: 0..segment.data_bytes,
-                }),
-            }
-        }
-    }
-
-    pub fn is_empty(&self) -> bool {
-        self.0.is_empty()
-    }
-
+impl TornCopy {
     /// After [`Finding::Unknown`], the next call continues.
     pub async fn search(
         &mut self,
+        dir: &Path,
         peers: &OtherSources,
         id: PartitionId,
         log_start: i64,
     ) -> Finding {
+        if self.0.last().is_none_or(|rest| rest.offset < log_start) {
+            match bytes_from(dir, log_start).await {
+                Ok(segments) => self.0 = segments.into_iter().rev().collect(),
+                Err(LogError::Io { .. }) => return Finding::Unknown,
+                Err(_) => return Finding::Lost,
+            }
+        }
         while let Some(rest) = self.0.last_mut() {
-            let read = match read_chunk(peers, id, rest.offset.max(log_start)).await {
+            let read = match read_chunk(peers, id, rest.offset).await {
                 Ok(read) => read,
                 Err(finding) => return finding,
             };
@@ -68,11 +46,9 @@ impl TornSegments {
                 let file = File::open(&rest.path, &OpenOptions::READ).await?;
                 file.read_at(rest.bytes.start, len as usize).await
             };
-            let is_torn_copy = stored.await.is_ok_and(|stored| {
-                stored.len() as u64 == len
-                    && stored.iter().zip(&read.bytes).all(|(own, its)| own == its || *own == 0)
-            });
-            if !is_torn_copy {
+            let Ok(stored) = stored.await else { return Finding::Unknown };
+            let is_same = |(own, its): (&u8, &u8)| own == its || *own == 0;
+            if stored.len() as u64 != len || !stored.iter().zip(&read.bytes).all(is_same) {
                 return Finding::Lost;
             }
             (rest.offset, rest.bytes.start) = (read.next_offset, rest.bytes.start + len);

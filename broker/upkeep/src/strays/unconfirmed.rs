@@ -9,8 +9,8 @@
 //! - If the partition has both and no hole between them, or has released them, the stray is
 //!   deleted.
 //! - If it has another batch in the place of one, or no replica can read some of the stray's
-//!   records, the stray stays for an operator. `marked.rs` checks its unrepairable segments, and
-//!   `torn.rs` those after its last valid batch.
+//!   records, the stray stays for an operator. `marked.rs` checks its unrepairable segments.
+//! - `torn.rs` compares a stray whose last segment has no valid batch.
 //! - A stray of uncommitted Raft entries yields to the batches of a later leader, as those entries
 //!   would have.
 //! - Until it has reached their offsets, the stray is listed like any other.
@@ -27,8 +27,8 @@ use std::time::Duration;
 use cluster::{CheckpointedEnds, Peers};
 use context::{Images, Router, ShardContext, Sharded};
 use local_store::log::{
-    DirOwner, HoleKind, Holes, LogError, LogStore, PARTITION_METADATA, Proof, ReadRequest,
-    RenameReason, UNCOMMITTED_PREFIX, first_batch_in, owner_of_dir,
+    DirOwner, HoleKind, Holes, LastBatch, LogError, LogStore, PARTITION_METADATA, Proof,
+    ReadRequest, RenameReason, UNCOMMITTED_PREFIX, first_batch_in, last_batch_in, owner_of_dir,
 };
 use metadata::{PartitionId, TopicId};
 use record::BatchHeader;
@@ -42,7 +42,7 @@ use runtime::task::yield_if_slice_used;
 use runtime::time::sleep;
 
 use super::marked::{MarkedOffsets, read_chunk};
-use super::torn::TornSegments;
+use super::torn::TornCopy;
 use crate::log_start_peers::{REPLICA_WAIT_MAX, log_start_of_peers};
 
 /// Short, so that new records at a stray's offsets are seen before they are compacted or deleted.
@@ -94,18 +94,17 @@ impl Sample {
 
 /// What is kept of a stray between rounds.
 struct Contents {
-    /// A stray has none if it holds no data, or if a crash left it without its topic's id: nothing is
-    /// truncated before that is written.
-    batches: Option<Batches>,
+    batches: Batches,
     marked: MarkedOffsets,
 }
 
 /// What a stray offers for a comparison.
-struct Batches {
-    id: PartitionId,
-    /// Absent if no batch is valid.
-    sample: Option<Sample>,
-    torn: TornSegments,
+enum Batches {
+    /// It has none, or a crash left it without its topic's id: nothing is truncated before that is
+    /// written.
+    None,
+    Unreadable(PartitionId, TornCopy),
+    Sampled(Sample),
 }
 
 /// A listing of the drives that the task has yet to take.
@@ -176,22 +175,22 @@ impl UnconfirmedStrays {
         let Contents { batches, marked } = match contents {
             Some(known) => known,
             None => {
-                let batches = read_batches(dir).await?;
+                let batches = read_sample(dir).await?;
                 let Ok(marked) = MarkedOffsets::of(dir).await else { return Ok(false) };
                 contents.insert(Contents { batches, marked })
             }
         };
         let finding = match batches {
-            Some(Batches { id, sample, torn }) => {
-                let of_marked = self.examine_marked(*id, marked).await;
-                let of_rest = of_marked.max(self.examine_torn(*id, torn).await);
-                match sample {
-                    Some(sample) => of_rest.max(self.examine(dir, *sample).await),
-                    None => of_rest,
-                }
+            &mut Batches::Sampled(sample) => {
+                let of_marked = self.examine_marked(sample.id, marked).await;
+                of_marked.max(self.examine(dir, sample).await)
             }
-            None if marked.first().is_none() => Finding::Redundant,
-            None => Finding::Lost,
+            Batches::Unreadable(id, torn) => {
+                let of_marked = self.examine_marked(*id, marked).await;
+                of_marked.max(self.examine_torn(dir, *id, torn).await)
+            }
+            Batches::None if marked.first().is_none() => Finding::Redundant,
+            Batches::None => Finding::Lost,
         };
         match finding {
             Finding::Unknown => return Ok(false),
@@ -225,16 +224,31 @@ impl UnconfirmedStrays {
         }
     }
 
-    async fn examine_torn(&self, id: PartitionId, torn: &mut TornSegments) -> Finding {
+    async fn examine_torn(
+        self: &Rc<Self>,
+        dir: &Path,
+        id: PartitionId,
+        torn: &mut TornCopy,
+    ) -> Finding {
         let image = self.images.current();
-        if torn.is_empty() || is_deleted(&image, id.topic) {
-            return Finding::Redundant;
-        }
-        if image.placement_by_id(id).is_none() || self.peers.other_replicas(id).is_empty() {
+        let Some(placement) = image.placement_by_id(id) else {
+            return if is_deleted(&image, id.topic) { Finding::Redundant } else { Finding::Lost };
+        };
+        if self.peers.other_replicas(id).is_empty() {
             return Finding::Lost;
         }
+        // Two replicas with lost ranges would each take the other's stray for the proof.
+        let has_lost_range = move |there: Rc<Self>| async move {
+            let own = there.partitions.get(id);
+            own.is_none_or(|it| it.known_holes().of(HoleKind::Lost).next().is_some())
+        };
+        if placement.replicas.contains(&image.node)
+            && self.on(placement.shard, has_lost_range).await
+        {
+            return Finding::Unknown;
+        }
         match log_start_of_peers(&self.peers, id).await {
-            Some(start) => torn.search(&self.read_fallback, id, start.end_offset()).await,
+            Some(start) => torn.search(dir, &self.read_fallback, id, start.end_offset()).await,
             None => Finding::Unknown,
         }
     }
@@ -342,28 +356,29 @@ impl Sharded for UnconfirmedStrays {
     }
 }
 
-async fn read_batches(dir: &Path) -> Result<Option<Batches>, LogError> {
+async fn read_sample(dir: &Path) -> Result<Batches, LogError> {
     let topic = match owner_of_dir(dir).await? {
         DirOwner::Topic(topic) => TopicId(topic),
-        DirOwner::Unfinished(_) => return Ok(None),
+        DirOwner::Unfinished(_) => return Ok(Batches::None),
         DirOwner::Unknown => match fs::exists(dir.join(PARTITION_METADATA)).await {
-            Ok(false) => return Ok(None),
+            Ok(false) => return Ok(Batches::None),
             // No topic has this id, so a stray with a corrupt file stays.
             Ok(true) | Err(_) => TopicId([0; 16]),
         },
     };
-    let (torn, last) = TornSegments::of(dir).await?;
     let name = dir.file_name().unwrap_or_default().to_string_lossy();
     // No partition has this index, so a stray that was renamed stays.
     let id = PartitionId { topic, index: index_of_stray(&name).unwrap_or(-1) };
-    let Some(last) = last else {
-        return Ok((!torn.is_empty()).then_some(Batches { id, sample: None, torn }));
+    let last = match last_batch_in(dir).await? {
+        LastBatch::Found(last) => last,
+        LastBatch::Empty => return Ok(Batches::None),
+        LastBatch::Unreadable => return Ok(Batches::Unreadable(id, TornCopy::default())),
     };
     let first = first_batch_in(dir).await?.unwrap_or(last);
     // No checksum covers the base offset, which a power loss may have zeroed.
     let last = if last.base_offset < first.base_offset { first } else { last };
     let is_replaceable = name.starts_with(UNCOMMITTED_PREFIX);
-    Ok(Some(Batches { id, sample: Some(Sample { id, first, last, is_replaceable }), torn }))
+    Ok(Batches::Sampled(Sample { id, first, last, is_replaceable }))
 }
 
 /// Compares a batch of a stray with the first committed batch that reaches its last offset.

@@ -1,6 +1,6 @@
 //! Finds the first and the last batch of a partition directory that no log has open.
 
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::rc::Rc;
 
 use record::BatchHeader;
@@ -21,25 +21,9 @@ pub enum LastBatch {
     Empty,
     /// Its last segment with data has no valid batch, but a corrupt header may hide some. No offsets
     /// prove it redundant.
-    Unreadable(UnreadableSegment),
+    Unreadable,
     /// The header of its last valid batch.
     Found(BatchHeader),
-}
-
-/// A segment that has data, but no valid batch.
-#[derive(Clone, Copy, Debug)]
-pub struct UnreadableSegment {
-    /// The offset in its name.
-    pub base_offset: i64,
-    /// Its length without trailing zeros.
-    pub data_bytes: u64,
-}
-
-impl UnreadableSegment {
-    /// The path of its records.
-    pub fn path_in(self, dir: &Path) -> PathBuf {
-        segment_path(dir, self.base_offset, FileKind::Log)
-    }
 }
 
 impl LastBatch {
@@ -66,50 +50,34 @@ pub async fn first_batch_in(dir: &Path) -> Result<Option<BatchHeader>, LogError>
 
 /// The last valid batch in a partition directory, whatever any checkpoint says.
 pub async fn last_batch_in(dir: &Path) -> Result<LastBatch, LogError> {
-    last_batch_before(dir, i64::MAX).await
-}
-
-/// Like [`last_batch_in`], without the segments that begin at `offset` or later.
-pub async fn last_batch_before(dir: &Path, offset: i64) -> Result<LastBatch, LogError> {
     let listed = match fs::read_dir(dir).await.map_err(LogError::io("list", dir)) {
         Err(error) if error.is_not_found() => return Ok(LastBatch::Empty),
         listed => listed?,
     };
     for entry in listed.iter().rev() {
         let Some((base, FileKind::Log)) = file_names::parse(&entry.name) else { continue };
-        if base >= offset {
-            continue;
-        }
         if let Some(batch) = search_last_batch(dir, base, true).await? {
             return Ok(LastBatch::Found(batch));
         }
-        if entry.len >= BATCH_OVERHEAD as u64 {
-            let data_bytes = end_of_data(scan(dir, base, 0).await?).await?;
-            if data_bytes > 0 {
-                let segment = UnreadableSegment { base_offset: base, data_bytes };
-                return Ok(LastBatch::Unreadable(segment));
-            }
+        if entry.len >= BATCH_OVERHEAD as u64 && !is_blank(scan(dir, base, 0).await?).await? {
+            return Ok(LastBatch::Unreadable);
         }
     }
     Ok(LastBatch::Empty)
 }
 
-/// The position from which a segment reads as zeros, as after a power loss before its sync.
-async fn end_of_data(mut scan: SegmentScan) -> Result<u64, LogError> {
-    let mut end = 0;
+/// Whether the rest of a segment reads as zeros, as after a power loss before its first sync.
+async fn is_blank(mut scan: SegmentScan) -> Result<bool, LogError> {
     while scan.remaining() > 0 {
-        let bytes = match scan.peek(scan.remaining().min(SEARCH_BYTES as u64) as usize).await {
-            Ok(bytes) => bytes,
-            Err(error) if error.is_corruption() => return Ok(scan.position + scan.remaining()),
-            Err(error) => return Err(error),
-        };
-        if let Some(last) = bytes.iter().rposition(|byte| *byte != 0) {
-            end = scan.position + last as u64 + 1;
+        let len = scan.remaining().min(SEARCH_BYTES as u64);
+        match scan.peek(len as usize).await {
+            Ok(bytes) if bytes.iter().all(|byte| *byte == 0) => scan.position += len,
+            Err(error) if !error.is_corruption() => return Err(error),
+            Ok(_) | Err(_) => return Ok(false),
         }
-        scan.position += bytes.len() as u64;
         runtime::task::yield_if_needed().await;
     }
-    Ok(end)
+    Ok(true)
 }
 
 /// The header of the last batch of one segment, up to its first corrupt batch.

@@ -22,6 +22,7 @@ mod compaction;
 mod config;
 mod corruption;
 mod dir_batches;
+mod dir_bytes;
 mod dirty_files;
 mod epoch_cache;
 mod error;
@@ -85,9 +86,8 @@ pub use append::{Appended, WRITE_BATCHES_MAX, append_copied};
 pub use cached_read::CachedBatches;
 pub use compaction::{Compacted, CompactionBounds, Dirty};
 pub use config::LogConfig;
-pub use dir_batches::{
-    LastBatch, UnreadableSegment, first_batch_in, last_batch_before, last_batch_in,
-};
+pub use dir_batches::{LastBatch, first_batch_in, last_batch_in};
+pub use dir_bytes::{SegmentBytes, bytes_from};
 pub use epoch_cache::restore_epochs;
 pub use error::LogError;
 pub use extents::{SegmentPosition, UncommittedExtents, read_extent};
