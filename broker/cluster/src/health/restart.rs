@@ -166,8 +166,8 @@ impl RestartCheck {
             }
         }
         Some(format!(
-            "a new connection from node {} to node {} fails ({}); correct their certificates, trust \
-             stores or passwords before either restarts",
+            "a new connection from node {} to node {} fails ({}); check their network, \
+             certificates, trust stores and passwords before either restarts",
             image.node.0, node.0, first?
         ))
     }
