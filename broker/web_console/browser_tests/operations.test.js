@@ -142,19 +142,19 @@ test('a link shows its mirrors, and one that has failed can be resumed', async (
 });
 
 test('a deletion says what the backup keeps, and what it has lost', async () => {
-  await api('POST', 'topics', { name: 'quotes', partitions: 1, configs: { 'millrace.backup.interval.ms': '3600000' } });
-  await page.route('**/api/topics/quotes', async (route) => {
+  await api('POST', 'topics', { name: 'fills', partitions: 1, configs: { 'millrace.backup.interval.ms': '3600000' } });
+  await page.route('**/api/topics/fills', async (route) => {
     const response = await route.fetch();
     await route.fulfill(route.request().method() === 'DELETE' ? { json: { note: 'It cannot be restored in full.' } } : { response });
   });
-  await open('topics/quotes');
+  await open('topics/fills');
   await click('Delete topic');
   await dialog.getByText('Its backup stays for 1 d').waitFor();
-  await submit({ 'Type the name to confirm': 'quotes' }, 'Delete');
+  await submit({ 'Type the name to confirm': 'fills' }, 'Delete');
   await dialog.getByText('It cannot be restored in full.').waitFor();
   await click('Close');
   await page.waitForURL('**/#/topics');
-  await page.unroute('**/api/topics/quotes');
+  await page.unroute('**/api/topics/fills');
 });
 
 test('an overdue upload and an incomplete restore point stand out', async () => {
