@@ -27,7 +27,7 @@ install_tools() {
     command -v curl >/dev/null || wanted+=(curl)
     [ -d /usr/lib/postgresql ] || wanted+=(postgresql)
   fi
-  if [[ " $* " =~ \ (packages|image|compose|helm|kubernetes|migration|examples|tutorial|clusters|recovery|backup|disks|c-client|c-abi|bindings|telemetry)\  ]]; then
+  if [[ " $* " =~ \ (packages|image|compose|helm|kubernetes|migration|examples|tutorial|clusters|recovery|backup|disks|hosts|c-client|c-abi|bindings|telemetry)\  ]]; then
     for need in ip:iproute2 curl:curl openssl:openssl man:man-db systemd-analyze:systemd pkg-config:pkg-config; do
       command -v "${need%:*}" >/dev/null || wanted+=("${need#*:}")
     done
@@ -40,6 +40,11 @@ install_tools() {
   fi
   if [[ " $* " == *" disks "* ]]; then
     command -v mkfs.xfs >/dev/null || wanted+=(xfsprogs)
+  fi
+  if [[ " $* " == *" hosts "* ]]; then
+    for need in ssh:openssh-client debootstrap:debootstrap qemu-img:qemu-utils qemu-system-x86_64:qemu-system-x86; do
+      command -v "${need%:*}" >/dev/null || wanted+=("${need#*:}")
+    done
   fi
   if [[ " $* " == *" aarch64 "* ]] && [ "$(uname -m)" != aarch64 ]; then
     command -v aarch64-linux-gnu-gcc >/dev/null || wanted+=(gcc-aarch64-linux-gnu libc6-dev-arm64-cross)

@@ -199,7 +199,7 @@ def own_authority(operator: Operator) -> Iterator[str]:
 
 
 def addresses_and_drives(operator: Operator) -> Iterator[str]:
-    [init] = operator.page["Addresses, racks and drives"]
+    init, _ = operator.page["Addresses, racks and drives"]
     operator.set_up(init, init.split()[3:6])
     operator.use("[fd77::13]")
     operator.watch()

@@ -7,12 +7,14 @@ from containers import Network
 from guide import Command, Runbook
 from host import Failure, choose_parts, expect
 from remote_hosts import prepare
-from secured_cluster import Site
+from secured_cluster import Host, SecuredCluster, Site
 
 TIME = r"\d{4}-\d\d-\d\dT[\d:.]+Z"
 
 
-def follow(at: Site, page: Runbook, heading: str, phrase: str = "", options: str = "", time: str = "") -> str:
+def follow(
+    at: SecuredCluster[Host], page: Runbook, heading: str, phrase: str = "", options: str = "", time: str = ""
+) -> str:
     """Types a command of the page, and compares its output with the page's. `time` replaces the example's time."""
     command = page.take(heading, phrase)
     return expect_sample(command, at.type(f"{re.sub(TIME, time, command) if time else command} {options}"))

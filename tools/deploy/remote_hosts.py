@@ -26,10 +26,14 @@ UNIT = REPOSITORY / "deploy/millrace.service"
 ENVIRONMENT = {"PATH": f"{PROGRAMS}:/usr/sbin:/usr/bin", "HOME": str(WORK)}
 
 
-def prepare() -> Network:
-    """Installs what the package does, for all hosts at once."""
+def install_program() -> None:
     overlay_system_directories()
     sh("touch /usr/bin/millrace; mount --bind $1 /usr/bin/millrace", BINARY)
+
+
+def prepare() -> Network:
+    """Installs what the package does, for all hosts at once."""
+    install_program()
     sh(f"mkdir -p {OWN} /usr/lib/systemd/system; cp $1 /usr/lib/systemd/system", UNIT)
     run("sh", REPOSITORY / "deploy/debian/postinst", "configure")
     PROGRAMS.mkdir()

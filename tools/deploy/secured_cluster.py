@@ -4,13 +4,27 @@ import json
 import shutil
 from collections.abc import Sequence
 from pathlib import Path
-from typing import Any, Generic, TypeVar
+from typing import Any, Generic, Protocol, TypeVar
 
 from clusters import FOLDER
-from host import WORK, Failure, eventually, run, sh
+from host import WORK, Failure, Process, eventually, run, sh
 from remote_hosts import ENVIRONMENT, RemoteHost, type_command
 
-Host = TypeVar("Host", bound=RemoteHost)
+
+class Machine(Protocol):
+    """A host of a cluster. Killing `node` cuts its power."""
+
+    name: str
+    node: Process
+
+    def type(self, command: str) -> str: ...
+    def start(self) -> None: ...
+    def set_link(self, state: str) -> None: ...
+    def boot(self) -> None: ...
+    def discard(self) -> None: ...
+
+
+Host = TypeVar("Host", bound=Machine)
 SMALL = ("millrace.shards=1", f"millrace.memory.bytes={256 << 20}", "offsets.topic.num.partitions=3")
 
 
@@ -42,7 +56,7 @@ class SecuredCluster(Generic[Host]):
     def __getitem__(self, node_id: int) -> Host:
         return self.nodes[node_id - 1]
 
-    def install(self, node: RemoteHost) -> None:
+    def install(self, node: Host) -> None:
         type_command(f"scp -r {self.folder}/hosts/{node.name} root@{node.name}:")
         node.type(f"sh {node.name}/install.sh")
         node.start()

@@ -8,7 +8,6 @@ from pathlib import Path
 
 from host import TIMEOUT_S, WORK, Failure, eventually, expect, run
 
-PAUSE_S = 0.05
 PARTITIONS = 6
 
 
@@ -18,7 +17,8 @@ class Traffic:
     The topic has `PARTITIONS` partitions and no other producer.
     """
 
-    def __init__(self, folder: Path, topic: str, group: str = "traffic") -> None:
+    def __init__(self, folder: Path, topic: str, group: str = "traffic", pause_s: float = 0.05) -> None:
+        self.pause_s = pause_s
         # With -E, kcat outlives a broken connection. It still exits with 1 if a record is not acknowledged.
         self.kcat = ["env", "-C", str(folder), "kcat", "-F", "librdkafka.properties", "-E"]
         self.settings, self.topic, self.group, self.sent = folder / "librdkafka.properties", topic, group, 0
@@ -53,7 +53,7 @@ class Traffic:
 
     def feed(self) -> None:
         assert self.producer.stdin
-        while not self.is_ending.wait(PAUSE_S):
+        while not self.is_ending.wait(self.pause_s):
             # librdkafka's default partitioner.
             self.history[zlib.crc32(str(self.sent).encode()) % PARTITIONS].append(self.sent)
             try:

@@ -2,7 +2,7 @@
 
 use super::contents::{Binary, Contents, TARBALL};
 use super::{Library, debian, image, image_base};
-use crate::{broker, host, step};
+use crate::{broker, host, releases, step};
 use anyhow::{Context, Result, ensure};
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -12,6 +12,9 @@ pub struct Args {
     /// Package this prebuilt binary instead of a `dist` build; default: MILLRACE_BIN, if it is set
     #[arg(long)]
     binary: Option<PathBuf>,
+    /// Package a release build of this earlier release or commit, to test an upgrade from it
+    #[arg(long, conflicts_with = "binary")]
+    commit: Option<String>,
     /// The directory for the packages; default: target/dist
     #[arg(long, value_name = "DIR")]
     out: Option<PathBuf>,
@@ -35,9 +38,10 @@ pub fn run(args: &Args) -> Result<bool> {
         args.no_deb || host::on_path("dpkg-deb"),
         "dpkg-deb is missing; install dpkg, or build only the tarball with --no-deb"
     );
-    let built = match &args.binary {
-        Some(binary) => std::path::absolute(binary)?,
-        None => broker::given_or_built(broker::DIST)?,
+    let built = match (&args.binary, &args.commit) {
+        (Some(binary), _) => std::path::absolute(binary)?,
+        (None, Some(commit)) => releases::build(commit, "release")?,
+        (None, None) => broker::given_or_built(broker::DIST)?,
     };
     let out = std::path::absolute(args.out.clone().unwrap_or(step::target_dir().join("dist")))?;
     let work = step::target_dir().join("dist-staging");
