@@ -83,6 +83,33 @@ fn a_corrupt_first_header_does_not_make_a_directory_pass_for_empty() {
 }
 
 #[test]
+fn a_batch_behind_a_corrupt_header_keeps_a_directory_whose_earlier_batches_the_replica_has() {
+    let dir = tempfile::tempdir().unwrap();
+    let place = &places(dir.path(), &[1])[0];
+    let own = three_records(place);
+    let (mut corrupt, mut hidden) = (batch(100_000, None), batch(10, None));
+    record::stamp(&mut corrupt, 3, 0);
+    record::stamp(&mut hidden, 4, 0);
+    corrupt[8] = 0x7f;
+    let torn = [stored_bytes(&own), corrupt].concat();
+    let longer = [torn.clone(), hidden].concat();
+    let mut left = Vec::new();
+    for (id, segment) in [&torn, &longer].into_iter().enumerate() {
+        for name in [spill_name(&own, id), format!("t-0.{id}-unconfirmed-stray")] {
+            left.push(drive(place, 'a').join(name));
+            copy_dir(&own, &left[left.len() - 1]);
+            fs::write(left[left.len() - 1].join(FIRST_SEGMENT), segment).unwrap();
+        }
+    }
+    let _node = Node::run(command(place, "", "ab"));
+    // An unconfirmed stray waits until the partition has reached its offsets.
+    write(place, "t", 3..6);
+    eventually("the directories are renamed", || left.iter().all(|it| !it.exists()).then_some(()));
+    let kept = Vec::from_iter(strays(place).iter().map(|dir| stored_bytes(dir)));
+    assert!(kept == [longer.clone(), longer], "{} strays", kept.len());
+}
+
+#[test]
 fn an_unreadable_last_segment_keeps_a_spill_log_whose_other_batches_the_replica_has() {
     let dir = tempfile::tempdir().unwrap();
     let place = &places(dir.path(), &[1])[0];

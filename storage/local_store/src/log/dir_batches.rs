@@ -1,8 +1,10 @@
 //! Finds the first and the last batch of a partition directory that no log has open.
 
+use std::ops::RangeInclusive;
 use std::path::Path;
 use std::rc::Rc;
 
+use bytes::Bytes;
 use record::BatchHeader;
 use record::layout::BATCH_OVERHEAD;
 use runtime::fs::{self, File, OpenOptions};
@@ -59,25 +61,31 @@ pub async fn last_batch_in(dir: &Path) -> Result<LastBatch, LogError> {
         if let Some(batch) = search_last_batch(dir, base, true).await? {
             return Ok(LastBatch::Found(batch));
         }
-        if entry.len >= BATCH_OVERHEAD as u64 && !is_blank(scan(dir, base, 0).await?).await? {
+        if entry.len >= BATCH_OVERHEAD as u64 && end_of_data(dir, base).await? > 0 {
             return Ok(LastBatch::Unreadable);
         }
     }
     Ok(LastBatch::Empty)
 }
 
-/// Whether the rest of a segment reads as zeros, as after a power loss before its first sync.
-async fn is_blank(mut scan: SegmentScan) -> Result<bool, LogError> {
-    while scan.remaining() > 0 {
-        let len = scan.remaining().min(SEARCH_BYTES as u64);
-        match scan.peek(len as usize).await {
-            Ok(bytes) if bytes.iter().all(|byte| *byte == 0) => scan.position += len,
-            Err(error) if !error.is_corruption() => return Err(error),
-            Ok(_) | Err(_) => return Ok(false),
+/// The position from which a segment reads as zeros, as after a power loss before a sync.
+pub(super) async fn end_of_data(dir: &Path, base: i64) -> Result<u64, LogError> {
+    let mut scan = scan(dir, base, 0).await?;
+    let mut end = scan.remaining();
+    while end > 0 {
+        let start = end.saturating_sub(SEARCH_BYTES as u64);
+        scan.seek(start);
+        let bytes = match scan.peek((end - start) as usize).await {
+            Err(error) if error.is_corruption() => return Ok(end),
+            read => read?,
+        };
+        if let Some(last) = bytes.iter().rposition(|byte| *byte != 0) {
+            return Ok(start + last as u64 + 1);
         }
+        end = start;
         runtime::task::yield_if_needed().await;
     }
-    Ok(true)
+    Ok(0)
 }
 
 /// The header of the last batch of one segment, up to its first corrupt batch.
@@ -85,8 +93,8 @@ pub(super) async fn last_batch_of(dir: &Path, base: i64) -> Result<Option<BatchH
     search_last_batch(dir, base, false).await
 }
 
-/// With `skips_corrupt`, the search continues after a batch whose checksum fails: a directory must
-/// not pass for empty because of its first batch.
+/// With `skips_corrupt`, the search continues after a batch whose checksum fails, and after a corrupt
+/// header that follows a valid batch: a directory must not pass for shorter than it is.
 async fn search_last_batch(
     dir: &Path,
     base: i64,
@@ -94,12 +102,18 @@ async fn search_last_batch(
 ) -> Result<Option<BatchHeader>, LogError> {
     let indexed = last_index_entry(dir, base).await?.map(|(_, position)| position);
     for position in indexed.into_iter().chain([0]) {
-        let (mut scan, mut last) = (scan(dir, base, position).await?, None);
+        let (mut scan, mut last) = (scan(dir, base, position).await?, None::<BatchHeader>);
         loop {
             let before = scan.position;
             match scan.next_verified().await {
                 Ok(Some((header, _))) => last = Some(header),
                 Err(error) if !error.is_corruption() => return Err(error),
+                Err(_) if skips_corrupt && let Some(last) = last => {
+                    // No checksum covers the batch's length.
+                    scan.seek(before + 1);
+                    let offsets = last.next_offset()..=base.saturating_add(u32::MAX.into());
+                    skip_to_header(&mut scan, offsets).await?;
+                }
                 Err(_) if skips_corrupt && scan.position > before => {}
                 Ok(None) | Err(_) => break,
             }
@@ -110,6 +124,32 @@ async fn search_last_batch(
         }
     }
     Ok(None)
+}
+
+/// Advances to the next bytes that read as the header of a batch at one of these offsets, or else to
+/// the end.
+async fn skip_to_header(
+    scan: &mut SegmentScan,
+    offsets: RangeInclusive<i64>,
+) -> Result<(), LogError> {
+    let is_header = |bytes: &[u8]| {
+        BatchHeader::parse_prefix(bytes).is_ok_and(|it| offsets.contains(&it.base_offset))
+    };
+    while scan.remaining() >= BATCH_OVERHEAD as u64 {
+        let len = scan.remaining().min(SEARCH_BYTES as u64) as usize;
+        let bytes = match scan.peek(len).await {
+            Err(error) if error.is_corruption() => Bytes::new(),
+            read => read?,
+        };
+        let found = bytes.windows(BATCH_OVERHEAD).position(is_header);
+        scan.position += found.unwrap_or(len - BATCH_OVERHEAD + 1) as u64;
+        if found.is_some() {
+            return Ok(());
+        }
+        runtime::task::yield_if_needed().await;
+    }
+    scan.position += scan.remaining();
+    Ok(())
 }
 
 /// The offset and the position in the last entry of a segment's index.

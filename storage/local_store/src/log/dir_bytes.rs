@@ -5,10 +5,9 @@ use std::path::{Path, PathBuf};
 
 use runtime::fs;
 
-use super::dir_batches::scan;
+use super::dir_batches::{end_of_data, scan};
 use super::error::LogError;
 use super::file_names::{self, FileKind, segment_path};
-use super::read::SEARCH_BYTES;
 
 /// A part of a segment, up to its trailing zeros.
 #[derive(Clone, Debug)]
@@ -52,18 +51,4 @@ pub async fn bytes_from(dir: &Path, start: i64) -> Result<Vec<SegmentBytes>, Log
         }
     }
     Ok(found)
-}
-
-/// The position from which a segment reads as zeros.
-async fn end_of_data(dir: &Path, base: i64) -> Result<u64, LogError> {
-    let mut end = scan(dir, base, 0).await?.remaining();
-    while end > 0 {
-        let start = end.saturating_sub(SEARCH_BYTES as u64);
-        let bytes = scan(dir, base, start).await?.peek((end - start) as usize).await?;
-        if let Some(last) = bytes.iter().rposition(|byte| *byte != 0) {
-            return Ok(start + last as u64 + 1);
-        }
-        end = start;
-    }
-    Ok(0)
 }

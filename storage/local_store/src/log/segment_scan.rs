@@ -41,6 +41,14 @@ impl SegmentScan {
         (self.window, self.window_start) = (bytes, self.position);
     }
 
+    /// Moves the cursor, in either direction.
+    pub fn seek(&mut self, position: u64) {
+        self.position = position;
+        if position < self.window_start {
+            self.set_buffered(Bytes::new());
+        }
+    }
+
     /// The header of the batch at the cursor; `None` at the end.
     pub async fn header(&mut self) -> Result<Option<BatchHeader>, LogError> {
         if self.position >= self.limit {
