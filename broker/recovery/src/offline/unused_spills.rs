@@ -101,24 +101,18 @@ impl UnusedSpills {
         id: PartitionId,
         spill: &Path,
     ) -> Result<RenameReason, LogError> {
-        let deletion = RenameReason::deletion(RedundantSpill);
         let (last, image) = (last_batch_in(spill).await?, self.images.current());
-        let last = match last {
-            LastBatch::Found(last) => last,
-            LastBatch::Unreadable if !is_deleted(&image, id.topic) => {
-                let has_peers = image.placement_by_id(id).is_some()
-                    && self.membership.has_other_replicas(id)
-                    && !image.may_have_lost_topics();
-                return Ok(match has_peers {
-                    true => RenameReason::UnconfirmedStray,
-                    false => RenameReason::Stray,
+        let is_obsolete = match (last, image.placement_by_id(id)) {
+            (LastBatch::Empty, _) => true,
+            (_, None) => is_deleted(&image, id.topic),
+            (_, Some(_)) if self.membership.has_other_replicas(id) => {
+                return Ok(match image.may_have_lost_topics() {
+                    true => RenameReason::Stray,
+                    false => RenameReason::UnconfirmedStray,
                 });
             }
-            LastBatch::Unreadable | LastBatch::Empty => return Ok(deletion),
-        };
-        let is_obsolete = match image.placement_by_id(id) {
-            None => is_deleted(&image, id.topic),
-            Some(it) if !self.membership.has_other_replicas(id) => {
+            (LastBatch::Unreadable, Some(_)) => false,
+            (LastBatch::Found(last), Some(it)) => {
                 let first = first_batch_in(spill).await?.unwrap_or(last);
                 let offsets = first.base_offset..last.next_offset();
                 let is_needed = move |there: Rc<Self>| async move { there.may_need(id, offsets) };
@@ -128,10 +122,8 @@ impl UnusedSpills {
                 }
                 self.on(it.shard, move |there| there.is_in_replica(id, last)).await
             }
-            Some(_) if image.may_have_lost_topics() => false,
-            Some(_) => return Ok(RenameReason::UnconfirmedStray),
         };
-        Ok(if is_obsolete { deletion } else { RenameReason::Stray })
+        Ok(if is_obsolete { RenameReason::deletion(RedundantSpill) } else { RenameReason::Stray })
     }
 
     /// Whether the replica may have to take records from a spill log with these offsets.
