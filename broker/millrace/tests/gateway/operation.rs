@@ -74,26 +74,27 @@ fn side_threads_and_helpers_keep_off_the_cpu_of_a_polling_shard() {
     let node =
         Node::start(data.path(), 1, &["millrace.shards.pin=true", "millrace.shards.spin.us=50"]);
     gateway(&node, NDJSON).call("POST /topics/t/records", "1");
-    let cpus_of = |prefix: &str, pinned_only: bool| {
-        let mut cpus = BTreeSet::new();
+    let cpus_of = |prefix: &str| {
+        let mut threads: Vec<BTreeSet<usize>> = Vec::new();
         for task in std::fs::read_dir(format!("/proc/{}/task", node.id())).unwrap().flatten() {
             let name = std::fs::read_to_string(task.path().join("comm")).unwrap_or_default();
             let id =
                 rustix::process::Pid::from_raw(task.file_name().to_str().unwrap().parse().unwrap());
             if let Ok(set) = rustix::thread::sched_getaffinity(id)
                 && name.starts_with(prefix)
-                && (!pinned_only || set.count() == 1)
             {
-                cpus.extend((0..rustix::thread::CpuSet::MAX_CPU).filter(|cpu| set.is_set(*cpu)));
+                let cpus = (0..rustix::thread::CpuSet::MAX_CPU).filter(|cpu| set.is_set(*cpu));
+                threads.push(cpus.collect());
             }
         }
-        cpus
+        threads
     };
-    // glommio's blocking pool has its shard's name, and is not pinned.
-    let shard = cpus_of("shard-", cfg!(feature = "glommio"));
-    assert_eq!(shard.len(), 1);
+    // Threads are listed oldest first. glommio's blocking pool inherits its shard's name.
+    let mut named = cpus_of("shard-");
+    let shard = named.remove(0);
+    assert!(shard.len() == 1 && named.iter().all(|it| it.is_disjoint(&shard)), "{shard:?}");
     for name in ["http", "log", "millrace", "commit", "helper"] {
-        let cpus = cpus_of(name, false);
+        let cpus = BTreeSet::from_iter(cpus_of(name).into_iter().flatten());
         assert!(!cpus.is_empty() && cpus.is_disjoint(&shard), "{shard:?}, {name} on {cpus:?}");
     }
 }
