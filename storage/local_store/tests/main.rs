@@ -8,6 +8,8 @@ mod corruption;
 mod derived_files;
 mod idle_files;
 mod kafka_files;
+#[cfg(simulation)]
+mod last_batch;
 mod log_model;
 mod misread_length;
 mod model;

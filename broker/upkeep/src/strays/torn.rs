@@ -1,6 +1,6 @@
-//! Decides whether a stray whose last segment has no valid batch is a torn copy of the partition.
+//! Decides whether a stray whose last batch cannot be found is a torn copy of the partition.
 //!
-//! A corrupt header hides intact batches, so such a stray has no known end offset. A power cut only
+//! Corruption may hide intact batches, so such a stray has no known end offset. A power cut only
 //! shortens unsynced data or leaves zeros in it. The stray is therefore redundant if each of its
 //! other bytes, from the log start offset on, is the one that another node has in that place.
 //!

@@ -4,9 +4,8 @@ use std::ops::RangeInclusive;
 use std::path::Path;
 use std::rc::Rc;
 
-use bytes::Bytes;
-use record::BatchHeader;
 use record::layout::BATCH_OVERHEAD;
+use record::{BatchHeader, BatchView};
 use runtime::fs::{self, File, OpenOptions};
 
 use super::corruption::read_small;
@@ -16,15 +15,18 @@ use super::offset_index;
 use super::read::SEARCH_BYTES;
 use super::segment_scan::SegmentScan;
 
+/// A search is given up once the batches that it has rejected add up to this multiple of its bytes.
+const REJECTED_BYTES_FACTOR_MAX: u64 = 4;
+
 /// How a partition directory ends.
 #[derive(Clone, Copy, Debug)]
 pub enum LastBatch {
     /// Its segments hold nothing but zeros, or are too short for a batch.
     Empty,
-    /// Its last segment with data has no valid batch, but a corrupt header may hide some. No offsets
-    /// prove it redundant.
+    /// Its last segment with data may hide batches: it has no valid one to search from, or cannot be
+    /// searched to its end. No offsets prove it redundant.
     Unreadable,
-    /// The header of its last valid batch.
+    /// The header of its last valid batch, or of a later one within a corrupt batch's value.
     Found(BatchHeader),
 }
 
@@ -58,8 +60,13 @@ pub async fn last_batch_in(dir: &Path) -> Result<LastBatch, LogError> {
     };
     for entry in listed.iter().rev() {
         let Some((base, FileKind::Log)) = file_names::parse(&entry.name) else { continue };
-        if let Some(batch) = search_last_batch(dir, base, true).await? {
-            return Ok(LastBatch::Found(batch));
+        for position in search_starts(dir, base).await? {
+            match search_last_batch(scan(dir, base, position).await?, base).await {
+                Ok(Some(batch)) => return Ok(LastBatch::Found(batch)),
+                Ok(None) => {}
+                Err(error) if error.is_corruption() => return Ok(LastBatch::Unreadable),
+                Err(error) => return Err(error),
+            }
         }
         if entry.len >= BATCH_OVERHEAD as u64 && end_of_data(dir, base).await? > 0 {
             return Ok(LastBatch::Unreadable);
@@ -90,31 +97,12 @@ pub(super) async fn end_of_data(dir: &Path, base: i64) -> Result<u64, LogError> 
 
 /// The header of the last batch of one segment, up to its first corrupt batch.
 pub(super) async fn last_batch_of(dir: &Path, base: i64) -> Result<Option<BatchHeader>, LogError> {
-    search_last_batch(dir, base, false).await
-}
-
-/// With `skips_corrupt`, the search continues after a batch whose checksum fails, and after a corrupt
-/// header that follows a valid batch: a directory must not pass for shorter than it is.
-async fn search_last_batch(
-    dir: &Path,
-    base: i64,
-    skips_corrupt: bool,
-) -> Result<Option<BatchHeader>, LogError> {
-    let indexed = last_index_entry(dir, base).await?.map(|(_, position)| position);
-    for position in indexed.into_iter().chain([0]) {
-        let (mut scan, mut last) = (scan(dir, base, position).await?, None::<BatchHeader>);
+    for position in search_starts(dir, base).await? {
+        let (mut scan, mut last) = (scan(dir, base, position).await?, None);
         loop {
-            let before = scan.position;
             match scan.next_verified().await {
                 Ok(Some((header, _))) => last = Some(header),
                 Err(error) if !error.is_corruption() => return Err(error),
-                Err(_) if skips_corrupt && let Some(last) = last => {
-                    // No checksum covers the batch's length.
-                    scan.seek(before + 1);
-                    let offsets = last.next_offset()..=base.saturating_add(u32::MAX.into());
-                    skip_to_header(&mut scan, offsets).await?;
-                }
-                Err(_) if skips_corrupt && scan.position > before => {}
                 Ok(None) | Err(_) => break,
             }
             runtime::task::yield_if_needed().await;
@@ -126,29 +114,74 @@ async fn search_last_batch(
     Ok(None)
 }
 
-/// Advances to the next bytes that read as the header of a batch at one of these offsets, or else to
-/// the end.
-async fn skip_to_header(
-    scan: &mut SegmentScan,
-    offsets: RangeInclusive<i64>,
-) -> Result<(), LogError> {
-    let is_header = |bytes: &[u8]| {
-        BatchHeader::parse_prefix(bytes).is_ok_and(|it| offsets.contains(&it.base_offset))
-    };
+/// The positions from which to look for a segment's last batch, the quicker one first.
+async fn search_starts(dir: &Path, base: i64) -> Result<impl Iterator<Item = u64>, LogError> {
+    Ok(last_index_entry(dir, base).await?.map(|(_, position)| position).into_iter().chain([0]))
+}
+
+/// The last valid batch after the cursor, even behind corrupt bytes: a directory must not pass for
+/// shorter than it is.
+///
+/// # Errors
+/// Corruption if a sector is unreadable, or too many bytes only look like batches.
+async fn search_last_batch(
+    mut scan: SegmentScan,
+    base: i64,
+) -> Result<Option<BatchHeader>, LogError> {
+    let mut allowance = scan.remaining() * REJECTED_BYTES_FACTOR_MAX;
+    // No checksum covers a batch's base offset or its length.
+    let (mut offsets, mut last) = (base..=base.saturating_add(u32::MAX.into()), None);
     while scan.remaining() >= BATCH_OVERHEAD as u64 {
-        let len = scan.remaining().min(SEARCH_BYTES as u64) as usize;
-        let bytes = match scan.peek(len).await {
-            Err(error) if error.is_corruption() => Bytes::new(),
-            read => read?,
-        };
-        let found = bytes.windows(BATCH_OVERHEAD).position(is_header);
-        scan.position += found.unwrap_or(len - BATCH_OVERHEAD + 1) as u64;
-        if found.is_some() {
-            return Ok(());
+        let header = BatchHeader::parse_prefix(&scan.peek(BATCH_OVERHEAD).await?).ok();
+        let header = header.filter(|it| it.size as u64 <= scan.remaining());
+        match header {
+            Some(it) if offsets.contains(&it.base_offset) && is_valid(&mut scan, &it).await? => {
+                (offsets, last) = (it.next_offset()..=*offsets.end(), header);
+                scan.skip(&it);
+            }
+            Some(it) if last.is_none() => scan.skip(&it),
+            None if last.is_none() => break,
+            _ => {
+                let rest = allowance.checked_sub(header.map_or(0, |it| it.size as u64));
+                allowance =
+                    rest.ok_or_else(|| scan.corrupt("too many false headers".to_owned()))?;
+                scan.position += 1;
+                skip_to_header(&mut scan, &offsets).await?;
+            }
         }
         runtime::task::yield_if_needed().await;
     }
-    scan.position += scan.remaining();
+    Ok(last)
+}
+
+/// Whether the batch at the cursor has the right checksum. An unreadable sector is an error.
+async fn is_valid(scan: &mut SegmentScan, header: &BatchHeader) -> Result<bool, LogError> {
+    Ok(BatchView::parse(&scan.peek(header.size).await?).is_ok_and(|it| it.verify_crc().is_ok()))
+}
+
+/// Advances to the next bytes that read as the header of a batch at one of these offsets, or else
+/// until no header fits.
+async fn skip_to_header(
+    scan: &mut SegmentScan,
+    offsets: &RangeInclusive<i64>,
+) -> Result<(), LogError> {
+    let is_header = |bytes: &[u8]| {
+        BatchHeader::parse_prefix(bytes).is_ok_and(|it| {
+            let counts = 0..=i64::from(it.last_offset_delta) + 1;
+            offsets.contains(&it.base_offset) && counts.contains(&it.records_count.into())
+        })
+    };
+    while scan.remaining() >= BATCH_OVERHEAD as u64 {
+        scan.peek(BATCH_OVERHEAD).await?;
+        let buffered = scan.buffered();
+        let bytes = &buffered[..buffered.len().min(SEARCH_BYTES)];
+        let found = bytes.windows(BATCH_OVERHEAD).position(is_header);
+        scan.position += found.unwrap_or(bytes.len() - BATCH_OVERHEAD + 1) as u64;
+        if found.is_some() {
+            break;
+        }
+        runtime::task::yield_if_needed().await;
+    }
     Ok(())
 }
 
