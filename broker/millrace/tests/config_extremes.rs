@@ -143,11 +143,7 @@ impl Subject {
 }
 
 fn is_asleep(node: &Node) -> bool {
-    let threads =
-        std::fs::read_dir(format!("/proc/{}/task", node.id())).expect("the node is running");
-    let mut stats =
-        threads.filter_map(|t| std::fs::read_to_string(t.ok()?.path().join("stat")).ok());
-    stats.all(|stat| !stat.rsplit(") ").next().is_some_and(|state| state.starts_with('R')))
+    node.thread_status("", "State:").iter().all(|state| !state.starts_with('R'))
 }
 
 /// With these, a topic takes the test's batches whatever the broker's defaults are.

@@ -7,10 +7,10 @@ use std::process::Command;
 use rustix::process::{Resource, Rlimit, Signal, getrlimit, kill_process, prlimit};
 use seccompiler::{BpfProgram, SeccompAction, SeccompFilter};
 
+use crate::node::Node;
 use crate::node::address::free_port;
 use crate::node::process::rejected;
 use crate::node::records::{assert_once_each, create, read_all, write};
-use crate::node::{Node, eventually};
 
 const MILLRACE: &str = env!("CARGO_BIN_EXE_millrace");
 const TEST_BACKEND: &str = "MILLRACE_TEST_IO_BACKEND";
@@ -49,18 +49,6 @@ fn uses_io_uring(node: &Node) -> bool {
     let descriptors = std::fs::read_dir(format!("/proc/{}/fd", node.id())).unwrap().flatten();
     let mut targets = descriptors.filter_map(|entry| std::fs::read_link(entry.path()).ok());
     targets.any(|target| target.to_string_lossy().contains("io_uring"))
-}
-
-/// A field of `/proc/.../status` for each of the node's threads whose name starts with `prefix`.
-fn thread_status(node: &Node, prefix: &str, field: &str) -> Vec<String> {
-    let threads = std::fs::read_dir(format!("/proc/{}/task", node.id())).unwrap().flatten();
-    threads
-        .filter_map(|thread| std::fs::read_to_string(thread.path().join("status")).ok())
-        .filter(|status| status.starts_with(&format!("Name:\t{prefix}")))
-        .filter_map(|status| {
-            Some(status.lines().find_map(|l| l.strip_prefix(field))?.trim().into())
-        })
-        .collect()
 }
 
 fn assert_serves(node: &Node, topic: &str) {
@@ -169,7 +157,7 @@ fn shards_are_pinned_by_default_only_when_they_fill_the_cpu_set() {
         let data = tempfile::tempdir().unwrap();
         let node = Node::start(data.path(), shards, settings);
         // glommio's spare threads inherit their shard's name.
-        BTreeSet::from_iter(thread_status(&node, "shard-", "Cpus_allowed_list:"))
+        BTreeSet::from_iter(node.thread_status("shard-", "Cpus_allowed_list:"))
     };
     let pinned =
         |lists: BTreeSet<String>| lists.iter().filter(|l| l.parse::<u32>().is_ok()).count();
@@ -226,11 +214,8 @@ fn a_node_serves_after_being_suspended_and_resumed() {
     let data = tempfile::tempdir().unwrap();
     let node = Node::start(data.path(), 2, &[]);
     for round in 0..10 {
-        kill_process(node.pid(), Signal::STOP).unwrap();
-        let stopped =
-            || thread_status(&node, "shard-", "State:").iter().all(|s| s.starts_with('T'));
-        eventually("the shards stop", || stopped().then_some(()));
-        kill_process(node.pid(), Signal::CONT).unwrap();
+        node.pause();
+        node.resume();
         write(&node, "t", round * 10, round * 10 + 10, 100);
     }
     assert_once_each(&read_all(&node, "t"), 100);

@@ -2,6 +2,9 @@
 
 use std::collections::BTreeSet;
 
+use rustix::process::Pid;
+use rustix::thread::{CpuSet, sched_getaffinity};
+
 use super::consumers::fixture::{Secured, V2, start};
 use super::http::{NDJSON, gateway};
 use crate::node::Node;
@@ -67,29 +70,21 @@ fn the_base_uri_is_that_of_the_proxy_unless_the_node_has_a_url_of_its_own() {
 
 #[test]
 fn side_threads_and_helpers_keep_off_the_cpu_of_a_polling_shard() {
-    if rustix::thread::sched_getaffinity(None).unwrap().count() < 2 {
+    if sched_getaffinity(None).unwrap().count() < 2 {
         return testkit::skip("it needs two CPUs");
     }
     let data = tempfile::tempdir().unwrap();
     let node =
         Node::start(data.path(), 1, &["millrace.shards.pin=true", "millrace.shards.spin.us=50"]);
     gateway(&node, NDJSON).call("POST /topics/t/records", "1");
-    let cpus_of = |prefix: &str| {
-        let mut threads: Vec<BTreeSet<usize>> = Vec::new();
-        for task in std::fs::read_dir(format!("/proc/{}/task", node.id())).unwrap().flatten() {
-            let name = std::fs::read_to_string(task.path().join("comm")).unwrap_or_default();
-            let id =
-                rustix::process::Pid::from_raw(task.file_name().to_str().unwrap().parse().unwrap());
-            if let Ok(set) = rustix::thread::sched_getaffinity(id)
-                && name.starts_with(prefix)
-            {
-                let cpus = (0..rustix::thread::CpuSet::MAX_CPU).filter(|cpu| set.is_set(*cpu));
-                threads.push(cpus.collect());
-            }
-        }
-        threads
+    let cpus_of = |prefix: &str| -> Vec<BTreeSet<usize>> {
+        let ids = node.thread_status(prefix, "Pid:");
+        ids.iter()
+            .filter_map(|id| sched_getaffinity(Pid::from_raw(id.parse().unwrap())).ok())
+            .map(|set| (0..CpuSet::MAX_CPU).filter(|cpu| set.is_set(*cpu)).collect())
+            .collect()
     };
-    // Threads are listed oldest first. glommio's blocking pool inherits its shard's name.
+    // glommio's blocking pool inherits its shard's name, and is younger.
     let mut named = cpus_of("shard-");
     let shard = named.remove(0);
     assert!(shard.len() == 1 && named.iter().all(|it| it.is_disjoint(&shard)), "{shard:?}");

@@ -136,6 +136,19 @@ impl Node {
         Pid::from_raw(self.id() as i32).expect("a child's id is positive")
     }
 
+    /// A field of `/proc/.../status` for each thread whose name starts with `prefix`, oldest first.
+    pub fn thread_status(&self, prefix: &str, field: &str) -> Vec<String> {
+        let threads =
+            std::fs::read_dir(format!("/proc/{}/task", self.id())).expect("the node runs");
+        threads
+            .filter_map(|thread| std::fs::read_to_string(thread.ok()?.path().join("status")).ok())
+            .filter(|status| status.starts_with(&format!("Name:\t{prefix}")))
+            .filter_map(|status| {
+                Some(status.lines().find_map(|line| line.strip_prefix(field))?.trim().into())
+            })
+            .collect()
+    }
+
     /// Whether the process runs.
     pub fn is_alive(&mut self) -> bool {
         self.child.try_wait().expect("it is our child").is_none()

@@ -3,7 +3,6 @@
 use std::fs;
 
 use protocol::ErrorCode;
-use rustix::process::{Signal, kill_process};
 
 use super::site::*;
 use super::tiers::*;
@@ -120,14 +119,7 @@ fn a_clone_that_outruns_a_paused_original_deletes_nothing_and_is_stopped() {
     write(&mut original.connect(), 0..20);
     wait_until_cold(&mut original.connect(), 20);
     let parts = logs(&site.path("bucket"));
-    kill_process(original.pid(), Signal::STOP).unwrap();
-    eventually("every thread has stopped", || {
-        let mut threads = fs::read_dir(format!("/proc/{}/task", original.id())).ok()?.flatten();
-        let is_stopped = |stat: String| stat.contains(") T ");
-        threads
-            .all(|it| fs::read_to_string(it.path().join("stat")).is_ok_and(is_stopped))
-            .then_some(())
-    });
+    original.pause();
     site.copy("original", "clone");
 
     site.renew_rarely();
@@ -139,7 +131,7 @@ fn a_clone_that_outruns_a_paused_original_deletes_nothing_and_is_stopped() {
     assert!(parts.iter().all(|part| part.exists()));
     clone.client().delete_topic("t").unwrap();
 
-    kill_process(original.pid(), Signal::CONT).unwrap();
+    original.resume();
     log.wait_for(SUPERSEDED);
     wait_for_problem(&original, "store-conflict");
     assert!(clone.stop().success());
