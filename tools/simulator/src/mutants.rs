@@ -190,7 +190,8 @@ pub const ALL: &[MutantSpec] = &[
     )
     .with(&[Feature::ProducerBound]),
     in_cluster(Mutant::RestoredAgesTrusted, "a start with a wrong clock evicts active producers")
-        .with(&[Feature::ProducerBound]),
+        .with(&[Feature::ProducerBound])
+        .when(|plan| plan.kinds.contains(&Fault::Clock)),
     in_cluster(Mutant::UnflushedEntriesReleased, "a short log frees entries that are not flushed")
         .with(&[Feature::SmallBudget]),
     in_cluster(Mutant::RetentionPerReplica, "each replica advances its own log start offset")
@@ -364,31 +365,34 @@ pub struct HuntResult {
     pub seeds: u64,
     /// `None` if the mutant survived.
     pub caught_by: Option<String>,
+    /// The same seed's failure without the mutant: a bug, which says nothing about the mutant.
+    pub fails_without: Option<String>,
 }
 
-/// Runs a mutant over seeds until one fails.
+/// Runs a mutant over seeds until one fails, and then that seed without it.
 pub fn hunt(mutant: &MutantSpec, seeds: impl Iterator<Item = u64>) -> HuntResult {
-    choose(Some(mutant.id));
-    let mut tried = 0;
-    let mut caught_by = None;
+    let scenario = |seed| match mutant.cluster {
+        true => cluster::run_with(seed, Features::of(mutant.features)),
+        false => cluster::run_standalone(seed),
+    };
+    let failure_of = |seed, defect| {
+        choose(defect);
+        let result = seeds::run(seed, false, scenario);
+        choose(None);
+        let failure = result.map_or_else(Some, |verdict| verdict.failure)?;
+        Some(format!("seed {seed}: {}", failure.lines().next().unwrap_or_default()))
+    };
+    let name = mutant.id.name();
+    let mut result = HuntResult { name, seeds: 0, caught_by: None, fails_without: None };
     for seed in seeds.filter(|seed| mutant.suits_seed(*seed)) {
-        tried += 1;
-        let scenario = |seed| match mutant.cluster {
-            true => cluster::run_with(seed, Features::of(mutant.features)),
-            false => cluster::run_standalone(seed),
-        };
-        let failure = match seeds::run(seed, false, scenario) {
-            Ok(verdict) => verdict.failure,
-            Err(panic) => Some(panic),
-        };
-        if let Some(failure) = failure {
-            let reason = failure.lines().next().unwrap_or_default();
-            caught_by = Some(format!("seed {seed}: {reason}"));
+        result.seeds += 1;
+        result.caught_by = failure_of(seed, Some(mutant.id));
+        if result.caught_by.is_some() {
+            result.fails_without = failure_of(seed, None);
             break;
         }
     }
-    choose(None);
-    HuntResult { name: mutant.id.name(), seeds: tried, caught_by }
+    result
 }
 
 /// Hunts all single-node mutants, all cluster mutants, or `only` one of them. Prints each result
@@ -424,6 +428,10 @@ impl HuntResult {
     /// Prints the result; returns whether the mutant was caught.
     fn report(&self, mutant: &MutantSpec) -> bool {
         let (name, seeds) = (self.name, self.seeds);
+        if let Some(reason) = &self.fails_without {
+            println!("{name:<30} FAILED even without it, {}", short(reason));
+            return false;
+        }
         match &self.caught_by {
             Some(reason) => println!("{name:<30} caught after {seeds:>3} by {}", short(reason)),
             None => println!("{name:<30} SURVIVED {seeds} seeds: {}", mutant.defect),
