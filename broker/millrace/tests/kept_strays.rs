@@ -3,12 +3,12 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use client::Client;
+use client::{Client, Partitions};
 
 use crate::drives::{command, drive};
 use crate::last_copies::{create_on, files, put_back, records_in, strays};
 use crate::node::place::{Place, create, places, read, start_all, voters, wait_in_sync, write};
-use crate::node::requests::batch;
+use crate::node::requests::{alter_topic, batch};
 use crate::node::segments::stored_bytes;
 use crate::node::{Node, eventually};
 
@@ -123,21 +123,38 @@ fn an_unreadable_last_segment_keeps_a_spill_log_whose_other_batches_the_replica_
     assert_eq!(Vec::from_iter(strays(place).iter().map(|dir| stored_bytes(dir))), [stored]);
 }
 
+/// Creates a topic with three batches on every node, and returns the first node's bytes of it.
+fn three_batches(all: &[Place], topic: &str) -> Vec<u8> {
+    create(&all[0], topic, 1, 3);
+    for number in 0..3 {
+        write(&all[0], topic, number..number + 1);
+    }
+    let own = all[0].home.join(format!("data/{topic}-0"));
+    eventually("a flush of all batches", || {
+        let stored = own.exists().then(|| stored_bytes(&own))?;
+        (record::batches(&stored).flatten().count() == 3).then_some(stored)
+    })
+}
+
+/// Waits until each of these directories is deleted or a confirmed stray; returns the strays' bytes.
+fn confirmed_of(place: &Place, dirs: &[PathBuf]) -> Vec<Vec<u8>> {
+    let kept = eventually("all are examined", || {
+        let kept = dirs.iter().all(|it| !it.exists()).then(|| strays(place))?;
+        kept.iter().all(|it| !it.to_string_lossy().contains("unconfirmed")).then_some(kept)
+    });
+    let mut kept = Vec::from_iter(kept.iter().map(|dir| stored_bytes(dir)));
+    kept.sort();
+    kept
+}
+
 #[test]
 fn a_torn_copy_is_deleted_unless_it_has_a_byte_that_the_other_replicas_lack() {
     let dir = tempfile::tempdir().unwrap();
     let all = places(dir.path(), &[1, 2, 3]);
     let quorum = voters(&all);
     let mut nodes = start_all(&all, &quorum);
-    create(&all[0], "t", 1, 3);
-    for number in 0..3 {
-        write(&all[0], "t", number..number + 1);
-    }
+    let whole = three_batches(&all, "t");
     let (data, own) = (all[0].home.join("data"), all[0].home.join("data/t-0"));
-    let whole = eventually("a flush of all batches", || {
-        let stored = own.exists().then(|| stored_bytes(&own))?;
-        (record::batches(&stored).flatten().count() == 3).then_some(stored)
-    });
     assert!(nodes.remove(0).stop().success());
     let third = whole.len() / 3;
     let short = |at: usize| whole[at * third..][..record::layout::BATCH_OVERHEAD + 1].to_vec();
@@ -164,14 +181,40 @@ fn a_torn_copy_is_deleted_unless_it_has_a_byte_that_the_other_replicas_lack() {
         }
     }
     let _first = all[0].start(&quorum);
-    let kept = eventually("all are examined", || {
-        let kept = left.iter().all(|it| !it.exists()).then(|| strays(&all[0]))?;
-        kept.iter().all(|it| !it.to_string_lossy().contains("unconfirmed")).then_some(kept)
-    });
-    let mut kept = Vec::from_iter(kept.iter().map(|dir| stored_bytes(dir)));
-    kept.sort();
     let hidden = [other_before, short(2)].concat();
-    assert_eq!(kept, [other.clone(), other, hidden.clone(), hidden]);
+    assert_eq!(confirmed_of(&all[0], &left), [other.clone(), other, hidden.clone(), hidden]);
+}
+
+#[test]
+fn valid_batches_decide_about_a_torn_copy_of_a_compacted_or_trimmed_partition() {
+    let dir = tempfile::tempdir().unwrap();
+    let all = places(dir.path(), &[1, 2, 3]);
+    let quorum = voters(&all);
+    let mut nodes = start_all(&all, &quorum);
+    let topics = ["compacted", "trimmed"].map(|topic| (topic, three_batches(&all, topic)));
+    alter_topic(&nodes[0], "compacted", "cleanup.policy", Some("compact"));
+    let mut client = Client::connect(&all[0].address()).unwrap();
+    Partitions::of(&mut client).delete_records("trimmed", &[(0, 1)].into()).unwrap();
+    assert!(nodes.remove(0).stop().success());
+    let mut foreign = batch(10, None);
+    record::stamp(&mut foreign, 2, 0);
+    let (mut left, mut expected) = (Vec::new(), Vec::new());
+    for (topic, whole) in topics {
+        let (own, third) = (all[0].home.join(format!("data/{topic}-0")), whole.len() / 3);
+        let torn = [&[0; 30], &whole[30..2 * third]].concat();
+        let with_foreign = [&torn[..], &foreign].concat();
+        let segments = [[torn, vec![0x55; 100]].concat(), vec![0x55; 100], with_foreign.clone()];
+        for (id, segment) in segments.iter().enumerate() {
+            let copy = own.with_extension(format!("{id}-unconfirmed-stray"));
+            copy_dir(&own, &copy);
+            fs::write(copy.join(FIRST_SEGMENT), segment).unwrap();
+            left.push(copy);
+        }
+        expected.push(with_foreign);
+    }
+    let _first = all[0].start(&quorum);
+    expected.sort();
+    assert_eq!(confirmed_of(&all[0], &left), expected);
 }
 
 #[test]

@@ -3,7 +3,7 @@
 use std::io::ErrorKind;
 use std::path::Path;
 
-use local_store::log::{LastBatch, last_batch_in};
+use local_store::log::{LastBatch, LogError, first_batch_in, last_batch_in, last_valid_batch_in};
 use record::BatchBuilder;
 use runtime::fs;
 use runtime::sim::{DiskOperation, FaultRule};
@@ -88,5 +88,20 @@ fn the_search_passes_binary_rows_and_gives_up_on_many_false_headers() {
         assert_eq!(last_offset().await, Some(2));
         write(&around(batch(5, &vec![7; 90_000])[..100].repeat(100))).await;
         assert_eq!(last_offset().await, None);
+    });
+}
+
+#[test]
+fn the_valid_batches_of_a_torn_directory_are_found_behind_corrupt_first_headers() {
+    on_a_disk(|node| async move {
+        let (dir, torn) = (Path::new(DIR), Path::new("/t-0/00000000000000000003.log"));
+        write(&[vec![0; 100], batch(1, b"a"), batch(2, b"b")]).await;
+        fs::write_atomic(torn, &corrupt(batch(3, b"c"))).await.unwrap();
+        assert_eq!(last_offset().await, None);
+        let last = last_valid_batch_in(dir).await.unwrap().unwrap();
+        assert_eq!(last.base_offset, 2);
+        assert_eq!(first_batch_in(dir, last).await.unwrap().start_offset, 0);
+        node.with_disk(|disk| disk.make_unreadable(torn, 0));
+        assert!(matches!(last_valid_batch_in(dir).await, Err(LogError::Corrupt { .. })));
     });
 }

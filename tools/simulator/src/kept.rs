@@ -298,6 +298,27 @@ pub const ALL: &[RegressionSeed] = &[
         Feature::Watermarks,
         Feature::Complete,
     ]),
+    nodes(104, "a torn copy stayed once the log started among its invalid bytes")
+        .with(&[Feature::ProducerBound]),
+    nodes(1798983899264, "a torn copy stayed once the partition was compacted").with(&[
+        Feature::Compaction,
+        Feature::Registry,
+        Feature::TopicCopy,
+        Feature::Scrubber,
+        Feature::LaggingReplica,
+        Feature::LostIndexes,
+        Feature::Transactions,
+        Feature::RestorePoints,
+        Feature::ConnectionMoves,
+        Feature::Isolation,
+        Feature::Recovery,
+        Feature::HungNodes,
+        Feature::Tombstones,
+        Feature::Progress,
+        Feature::Isr,
+        Feature::Watermarks,
+        Feature::Complete,
+    ]),
 ];
 
 impl RegressionSeed {

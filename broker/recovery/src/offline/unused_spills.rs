@@ -113,8 +113,7 @@ impl UnusedSpills {
             }
             (LastBatch::Unreadable, Some(_)) => false,
             (LastBatch::Found(last), Some(it)) => {
-                let first = first_batch_in(spill).await?.unwrap_or(last);
-                let offsets = first.base_offset..last.next_offset();
+                let offsets = first_batch_in(spill, last).await?.start_offset..last.next_offset();
                 let is_needed = move |there: Rc<Self>| async move { there.may_need(id, offsets) };
                 if self.on(it.shard, is_needed).await {
                     // A rebuild trusts only those spill logs that are not known to differ.

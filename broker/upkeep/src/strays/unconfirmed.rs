@@ -10,7 +10,7 @@
 //!   deleted.
 //! - If it has another batch in the place of one, or no replica can read some of the stray's
 //!   records, the stray stays for an operator. `marked.rs` checks its unrepairable segments.
-//! - `torn.rs` compares a stray whose last segment has no valid batch.
+//! - `torn.rs` compares a stray whose last batch cannot be found.
 //! - A stray of uncommitted Raft entries yields to the batches of a later leader, as those entries
 //!   would have.
 //! - Until it has reached their offsets, the stray is listed like any other.
@@ -26,22 +26,19 @@ use std::time::Duration;
 
 use cluster::{CheckpointedEnds, Peers};
 use context::{Images, Router, ShardContext, Sharded};
-use local_store::log::{
-    DirOwner, HoleKind, Holes, LastBatch, LogError, LogStore, PARTITION_METADATA, Proof,
-    ReadRequest, RenameReason, UNCOMMITTED_PREFIX, first_batch_in, last_batch_in, owner_of_dir,
-};
+use local_store::log::{HoleKind, Holes, LogError, LogStore, Proof, ReadRequest, RenameReason};
 use metadata::{PartitionId, TopicId};
 use record::BatchHeader;
 use replica::{
     Membership, Obsolete, OnlineLog, OtherSources, PartitionReader, Partitions, ReadError,
-    index_of_stray, is_deleted,
+    is_deleted,
 };
-use runtime::fs;
 use runtime::sync::Notify;
 use runtime::task::yield_if_slice_used;
 use runtime::time::sleep;
 
 use super::marked::{MarkedOffsets, read_chunk};
+use super::sample::{Batches, Sample, read_sample, read_valid_batches};
 use super::torn::TornCopy;
 use crate::log_start_peers::{REPLICA_WAIT_MAX, log_start_of_peers};
 
@@ -63,48 +60,10 @@ struct RedundantStray;
 
 impl Proof for RedundantStray {}
 
-/// The part of a stray that is compared.
-#[derive(Clone, Copy)]
-struct Sample {
-    id: PartitionId,
-    first: BatchHeader,
-    last: BatchHeader,
-    /// A later leader had the right to replace the batches.
-    is_replaceable: bool,
-}
-
-impl Sample {
-    fn compare(
-        &self,
-        kept: &BatchHeader,
-        found: Option<&BatchHeader>,
-        may_compact: bool,
-    ) -> Finding {
-        let replaces = |it: &BatchHeader| {
-            it.records_count > 0
-                && it.base_offset <= kept.last_offset()
-                && it.partition_leader_epoch > kept.partition_leader_epoch
-        };
-        match self.is_replaceable && found.is_some_and(replaces) {
-            true => Finding::Redundant,
-            false => compare(kept, found, may_compact),
-        }
-    }
-}
-
 /// What is kept of a stray between rounds.
 struct Contents {
     batches: Batches,
     marked: MarkedOffsets,
-}
-
-/// What a stray offers for a comparison.
-enum Batches {
-    /// It has none, or a crash left it without its topic's id: nothing is truncated before that is
-    /// written.
-    None,
-    Unreadable(PartitionId, TornCopy),
-    Sampled(Sample),
 }
 
 /// A listing of the drives that the task has yet to take.
@@ -187,10 +146,14 @@ impl UnconfirmedStrays {
             }
             Batches::Unreadable(id, torn) => {
                 let of_marked = self.examine_marked(*id, marked).await;
-                of_marked.max(self.examine_torn(dir, *id, torn).await)
+                let Some(finding) = self.examine_torn(dir, *id, torn).await else {
+                    *batches = read_valid_batches(dir, *id).await?;
+                    return Ok(false);
+                };
+                of_marked.max(finding)
             }
             Batches::None if marked.first().is_none() => Finding::Redundant,
-            Batches::None => Finding::Lost,
+            Batches::None | Batches::Hidden => Finding::Lost,
         };
         match finding {
             Finding::Unknown => return Ok(false),
@@ -214,7 +177,7 @@ impl UnconfirmedStrays {
             return if is_deleted { Finding::Redundant } else { Finding::Unknown };
         };
         // Other records may have taken the offsets of hidden batches, which cannot be compared.
-        let may_differ = image.unclean.has_affected(id.topic) || image.may_have_lost_topics();
+        let may_differ = !self.is_one_history(id.topic);
         match log_start {
             _ if may_differ || !self.membership.has_other_replicas(id) => Finding::Lost,
             None => Finding::Unknown,
@@ -224,18 +187,20 @@ impl UnconfirmedStrays {
         }
     }
 
+    /// `None` if the stray's bytes cannot be compared with the partition's.
     async fn examine_torn(
         self: &Rc<Self>,
         dir: &Path,
         id: PartitionId,
         torn: &mut TornCopy,
-    ) -> Finding {
+    ) -> Option<Finding> {
         let image = self.images.current();
         let Some(placement) = image.placement_by_id(id) else {
-            return if is_deleted(&image, id.topic) { Finding::Redundant } else { Finding::Lost };
+            let is_deleted = is_deleted(&image, id.topic);
+            return Some(if is_deleted { Finding::Redundant } else { Finding::Lost });
         };
         if self.peers.other_replicas(id).is_empty() {
-            return Finding::Lost;
+            return Some(Finding::Lost);
         }
         // Two replicas with lost ranges would each take the other's stray for the proof.
         let has_lost_range = move |there: Rc<Self>| async move {
@@ -245,31 +210,40 @@ impl UnconfirmedStrays {
         if placement.replicas.contains(&image.node)
             && self.on(placement.shard, has_lost_range).await
         {
-            return Finding::Unknown;
+            return Some(Finding::Unknown);
         }
-        match log_start_of_peers(&self.peers, id).await {
-            Some(start) => torn.search(dir, &self.read_fallback, id, start.end_offset()).await,
-            None => Finding::Unknown,
-        }
+        let Some(start) = log_start_of_peers(&self.peers, id).await else {
+            return Some(Finding::Unknown);
+        };
+        torn.search(dir, &self.read_fallback, id, start.end_offset(), self.may_compact(id)).await
+    }
+
+    /// Whether compaction explains a difference between a stray and the partition.
+    fn may_compact(&self, id: PartitionId) -> bool {
+        let image = self.images.current();
+        // A replica that has lost its sources fills their offsets as compaction would.
+        image.topic_by_id(id.topic).is_some_and(|it| it.config.cleanup_policy.compact)
+            && self.membership.has_other_replicas(id)
+            && self.is_one_history(id.topic)
+    }
+
+    /// Whether no other records can have taken the offsets of the topic's committed ones.
+    fn is_one_history(&self, topic: TopicId) -> bool {
+        let image = self.images.current();
+        !image.unclean.has_affected(topic) && !image.may_have_lost_topics()
     }
 
     async fn examine(self: &Rc<Self>, dir: &Path, mut sample: Sample) -> Finding {
         let (id, image) = (sample.id, self.images.current());
-        let (Some(topic), Some(placement)) =
-            (image.topic_by_id(id.topic), image.placement_by_id(id))
-        else {
+        let Some(placement) = image.placement_by_id(id) else {
             return if is_deleted(&image, id.topic) {
                 Finding::Redundant
             } else {
                 Finding::Unknown
             };
         };
-        let is_one_history = !image.unclean.has_affected(id.topic) && !image.may_have_lost_topics();
-        sample.is_replaceable &= is_one_history;
-        // A replica that has lost its sources fills their offsets as compaction would.
-        let may_compact = topic.config.cleanup_policy.compact
-            && self.membership.has_other_replicas(id)
-            && is_one_history;
+        sample.is_replaceable &= self.is_one_history(id.topic);
+        let may_compact = self.may_compact(id);
         if placement.replicas.contains(&image.node) {
             let ask = move |there: Rc<Self>| there.examine_here(sample, may_compact);
             return self.on(placement.shard, ask).await;
@@ -284,7 +258,7 @@ impl UnconfirmedStrays {
             let found = read.ok().and_then(|read| BatchHeader::parse(&read.bytes).ok());
             finding = finding.max(sample.compare(kept, found.as_ref(), may_compact));
         }
-        let offsets = sample.first.base_offset.max(log_start)..sample.last.next_offset();
+        let offsets = sample.start_offset.max(log_start)..sample.last.next_offset();
         finding.max(self.search_peers_for_holes(dir, id, offsets).await)
     }
 
@@ -327,9 +301,8 @@ impl UnconfirmedStrays {
         };
         let partition = log.partition();
         // Reads of a lost range may come from this very stray, even from beyond a corrupt batch.
-        let may_be_needed = || {
-            partition.known_holes().of(HoleKind::Lost).any(|it| it.end > sample.first.base_offset)
-        };
+        let may_be_needed =
+            || partition.known_holes().of(HoleKind::Lost).any(|it| it.end > sample.start_offset);
         if may_be_needed() {
             return Finding::Unknown;
         }
@@ -342,7 +315,7 @@ impl UnconfirmedStrays {
             let found = read.ok().and_then(|read| BatchHeader::parse(read.first()?).ok());
             finding = finding.max(sample.compare(kept, found.as_ref(), may_compact));
         }
-        let offsets = sample.first.base_offset.max(log_start)..sample.last.next_offset();
+        let offsets = sample.start_offset.max(log_start)..sample.last.next_offset();
         if finding == Finding::Redundant && (may_lack(&log, offsets).await || may_be_needed()) {
             return Finding::Unknown;
         }
@@ -354,51 +327,6 @@ impl Sharded for UnconfirmedStrays {
     fn router(&self) -> &Router {
         &self.shard.router
     }
-}
-
-async fn read_sample(dir: &Path) -> Result<Batches, LogError> {
-    let topic = match owner_of_dir(dir).await? {
-        DirOwner::Topic(topic) => TopicId(topic),
-        DirOwner::Unfinished(_) => return Ok(Batches::None),
-        DirOwner::Unknown => match fs::exists(dir.join(PARTITION_METADATA)).await {
-            Ok(false) => return Ok(Batches::None),
-            // No topic has this id, so a stray with a corrupt file stays.
-            Ok(true) | Err(_) => TopicId([0; 16]),
-        },
-    };
-    let name = dir.file_name().unwrap_or_default().to_string_lossy();
-    // No partition has this index, so a stray that was renamed stays.
-    let id = PartitionId { topic, index: index_of_stray(&name).unwrap_or(-1) };
-    let last = match last_batch_in(dir).await? {
-        LastBatch::Found(last) => last,
-        LastBatch::Empty => return Ok(Batches::None),
-        LastBatch::Unreadable => return Ok(Batches::Unreadable(id, TornCopy::default())),
-    };
-    let first = first_batch_in(dir).await?.unwrap_or(last);
-    // No checksum covers the base offset, which a power loss may have zeroed.
-    let last = if last.base_offset < first.base_offset { first } else { last };
-    let is_replaceable = name.starts_with(UNCOMMITTED_PREFIX);
-    Ok(Batches::Sampled(Sample { id, first, last, is_replaceable }))
-}
-
-/// Compares a batch of a stray with the first committed batch that reaches its last offset.
-fn compare(kept: &BatchHeader, found: Option<&BatchHeader>, may_compact: bool) -> Finding {
-    let Some(found) = found else { return Finding::Unknown };
-    let identity =
-        |it: &BatchHeader| (it.base_offset, it.last_offset_delta, it.producer_id, it.base_sequence);
-    let is_in_place = identity(kept) == identity(found);
-    if kept.records_count == 0 || (is_in_place && kept.crc == found.crc) {
-        return Finding::Redundant;
-    }
-    // Replicas compact independently, so either batch may have been rewritten.
-    let is_rewritten = |it: &BatchHeader| {
-        it.records_count <= it.last_offset_delta
-            || (it.attributes.has_delete_horizon() && kept.max_timestamp == found.max_timestamp)
-    };
-    let is_compacted = found.records_count == 0
-        || found.base_offset > kept.last_offset()
-        || (is_in_place && (is_rewritten(kept) || is_rewritten(found)));
-    if may_compact && is_compacted { Finding::Redundant } else { Finding::Lost }
 }
 
 /// Whether a log's directory cannot be listed, or any of these offsets is in a known hole.

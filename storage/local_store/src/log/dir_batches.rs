@@ -37,19 +37,32 @@ impl LastBatch {
     }
 }
 
-/// The header of the first valid batch that begins a segment of a partition directory.
-pub async fn first_batch_in(dir: &Path) -> Result<Option<BatchHeader>, LogError> {
+/// How a partition directory begins.
+#[derive(Clone, Copy, Debug)]
+pub struct FirstBatch {
+    /// The first offset that it may hold: corrupt bytes can hide batches before `header`.
+    pub start_offset: i64,
+    /// The first valid batch that begins a segment, or else the directory's last batch.
+    pub header: BatchHeader,
+}
+
+/// The beginning of a partition directory that ends with the batch `last`.
+pub async fn first_batch_in(dir: &Path, last: BatchHeader) -> Result<FirstBatch, LogError> {
+    let mut start_offset = last.base_offset;
     for entry in fs::read_dir(dir).await.map_err(LogError::io("list", dir))? {
         let Some((base, FileKind::Log)) = file_names::parse(&entry.name) else { continue };
-        let mut cursor = scan(dir, base, 0).await?;
-        match cursor.next_verified().await {
+        match scan(dir, base, 0).await?.next_verified().await {
             // No checksum covers the base offset, which a power loss may have zeroed.
-            Ok(Some((header, _))) if header.base_offset >= base => return Ok(Some(header)),
+            Ok(Some((header, _))) if header.base_offset >= base => {
+                start_offset = start_offset.min(header.base_offset);
+                return Ok(FirstBatch { start_offset, header });
+            }
+            Ok(None) => {}
             Err(error) if !error.is_corruption() => return Err(error),
-            Ok(_) | Err(_) => {}
+            Ok(Some(_)) | Err(_) => start_offset = start_offset.min(base),
         }
     }
-    Ok(None)
+    Ok(FirstBatch { start_offset, header: last })
 }
 
 /// The last valid batch in a partition directory, whatever any checkpoint says.
@@ -61,7 +74,8 @@ pub async fn last_batch_in(dir: &Path) -> Result<LastBatch, LogError> {
     for entry in listed.iter().rev() {
         let Some((base, FileKind::Log)) = file_names::parse(&entry.name) else { continue };
         for position in search_starts(dir, base).await? {
-            match search_last_batch(scan(dir, base, position).await?, base).await {
+            let scan = scan(dir, base, position).await?;
+            match search_last_batch(scan, base, SearchFrom::ValidBatch).await {
                 Ok(Some(batch)) => return Ok(LastBatch::Found(batch)),
                 Ok(None) => {}
                 Err(error) if error.is_corruption() => return Ok(LastBatch::Unreadable),
@@ -73,6 +87,21 @@ pub async fn last_batch_in(dir: &Path) -> Result<LastBatch, LogError> {
         }
     }
     Ok(LastBatch::Empty)
+}
+
+/// The last valid batch of a directory that is [`LastBatch::Unreadable`], in whichever segment.
+///
+/// # Errors
+/// Corruption if a segment after that batch cannot be searched to its end.
+pub async fn last_valid_batch_in(dir: &Path) -> Result<Option<BatchHeader>, LogError> {
+    for entry in fs::read_dir(dir).await.map_err(LogError::io("list", dir))?.iter().rev() {
+        let Some((base, FileKind::Log)) = file_names::parse(&entry.name) else { continue };
+        let last = search_last_batch(scan(dir, base, 0).await?, base, SearchFrom::Cursor).await?;
+        if last.is_some() {
+            return Ok(last);
+        }
+    }
+    Ok(None)
 }
 
 /// The position from which a segment reads as zeros, as after a power loss before a sync.
@@ -119,6 +148,14 @@ async fn search_starts(dir: &Path, base: i64) -> Result<impl Iterator<Item = u64
     Ok(last_index_entry(dir, base).await?.map(|(_, position)| position).into_iter().chain([0]))
 }
 
+/// Where a search begins to look for batches behind corrupt bytes.
+#[derive(Clone, Copy, PartialEq)]
+enum SearchFrom {
+    Cursor,
+    /// Until then it trusts the batches' lengths, and ends at a corrupt header.
+    ValidBatch,
+}
+
 /// The last valid batch after the cursor, even behind corrupt bytes: a directory must not pass for
 /// shorter than it is.
 ///
@@ -127,6 +164,7 @@ async fn search_starts(dir: &Path, base: i64) -> Result<impl Iterator<Item = u64
 async fn search_last_batch(
     mut scan: SegmentScan,
     base: i64,
+    from: SearchFrom,
 ) -> Result<Option<BatchHeader>, LogError> {
     let mut allowance = scan.remaining() * REJECTED_BYTES_FACTOR_MAX;
     // No checksum covers a batch's base offset or its length.
@@ -134,13 +172,14 @@ async fn search_last_batch(
     while scan.remaining() >= BATCH_OVERHEAD as u64 {
         let header = BatchHeader::parse_prefix(&scan.peek(BATCH_OVERHEAD).await?).ok();
         let header = header.filter(|it| it.size as u64 <= scan.remaining());
+        let is_searching = from == SearchFrom::Cursor || last.is_some();
         match header {
             Some(it) if offsets.contains(&it.base_offset) && is_valid(&mut scan, &it).await? => {
                 (offsets, last) = (it.next_offset()..=*offsets.end(), header);
                 scan.skip(&it);
             }
-            Some(it) if last.is_none() => scan.skip(&it),
-            None if last.is_none() => break,
+            Some(it) if !is_searching => scan.skip(&it),
+            None if !is_searching => break,
             _ => {
                 let rest = allowance.checked_sub(header.map_or(0, |it| it.size as u64));
                 allowance =

@@ -86,7 +86,7 @@ pub use append::{Appended, WRITE_BATCHES_MAX, append_copied};
 pub use cached_read::CachedBatches;
 pub use compaction::{Compacted, CompactionBounds, Dirty};
 pub use config::LogConfig;
-pub use dir_batches::{LastBatch, first_batch_in, last_batch_in};
+pub use dir_batches::{FirstBatch, LastBatch, first_batch_in, last_batch_in, last_valid_batch_in};
 pub use dir_bytes::{SegmentBytes, bytes_from};
 pub use epoch_cache::restore_epochs;
 pub use error::LogError;

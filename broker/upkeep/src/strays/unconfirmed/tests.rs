@@ -2,13 +2,15 @@
 
 use bytes::Bytes;
 use cluster::ClusterShard;
-use local_store::log::{PARTITION_METADATA, UNCONFIRMED_DIR_SUFFIX};
+use local_store::log::{PARTITION_METADATA, UNCOMMITTED_PREFIX, UNCONFIRMED_DIR_SUFFIX};
 use record::BatchBuilder;
 use replica::fixture::{Bench, TOPIC, on_a_shard};
 use replica::without_records;
+use runtime::fs;
 
 use super::*;
 use crate::Upkeep;
+use crate::strays::sample::compare;
 
 fn batch(base_offset: i64, timestamps: &[i64]) -> Bytes {
     let mut batch = BatchBuilder::new().base_offset(base_offset);
