@@ -7,7 +7,8 @@ from pathlib import Path
 
 import sequencer
 from c_client import BOOTSTRAP, NODES, Gateway, millrace, start_cluster
-from host import BINARY, SMALL_JVM, WORK, expect, expect_failure, expect_mention, run, sh, spawn, stop
+from host import SMALL_JVM, WORK, expect, expect_failure, expect_mention, run, sh, spawn, stop
+from reader import install_millrace
 
 PREFIX = WORK / "prefix"
 SHARE = PREFIX / "share/millrace"
@@ -48,7 +49,7 @@ def compare_java_with_the_header() -> None:
 
 
 def checks() -> Iterator[str]:
-    os.environ["PATH"] = f"{os.environ['JAVA_HOME']}/bin:{BINARY.parent}:{os.environ['PATH']}"
+    os.environ["PATH"] = f"{os.environ['JAVA_HOME']}/bin:{install_millrace()}"
     os.environ.update(HOME=str(WORK), LD_LIBRARY_PATH=f"{PREFIX}/lib", PKG_CONFIG_PATH=f"{PREFIX}/lib/pkgconfig")
     compare_java_with_the_header()
     yield "Java has every function, constant and field of the header, with the same layout"
