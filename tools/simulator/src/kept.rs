@@ -319,6 +319,28 @@ pub const ALL: &[RegressionSeed] = &[
         Feature::Watermarks,
         Feature::Complete,
     ]),
+    nodes(1798983899887, "simulator bug: a lagging node listed a removed replica").with(&[
+        Feature::Retention,
+        Feature::Compaction,
+        Feature::FullDisks,
+        Feature::Scrubber,
+        Feature::BitRot,
+        Feature::WalTail,
+        Feature::ReturningReplica,
+        Feature::Transactions,
+        Feature::Balancing,
+        Feature::RelayedLeaders,
+        Feature::DriveSnapshot,
+        Feature::Backup,
+        Feature::LatencyTuning,
+        Feature::ConnectionMoves,
+        Feature::ShardDirect,
+        Feature::LostReplicas,
+        Feature::Progress,
+        Feature::Isr,
+        Feature::Watermarks,
+        Feature::Complete,
+    ]),
 ];
 
 impl RegressionSeed {

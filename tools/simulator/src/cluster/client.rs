@@ -45,6 +45,12 @@ impl Client {
         Client { ports: Ports::draw(cluster), ..Client::new(cluster) }
     }
 
+    /// A new client that bootstraps from only one of this client's nodes.
+    pub fn of_one_node(&self) -> Client {
+        let node = *self.cluster.pick(&self.bootstrap).expect("at least one node");
+        Client::with_bootstrap(&self.cluster, vec![node])
+    }
+
     pub fn with_bootstrap(cluster: &Rc<Cluster>, bootstrap: Vec<usize>) -> Client {
         Client {
             cluster: cluster.clone(),

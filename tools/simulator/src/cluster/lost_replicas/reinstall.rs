@@ -70,6 +70,8 @@ pub async fn remove_and_reinstall(
     cluster.nodes[node].ended().await;
     let request =
         for_good(UnregisterBrokerRequest::default().with_broker_id(BrokerId(node as i32 + 1)));
+    // Only the node that removed it is sure to have applied that. Others may still list its replicas.
+    let remover = &mut client.of_one_node();
     let gone = [ErrorCode::None, ErrorCode::BrokerIdNotRegistered].map(|code| code.code());
     let unregister = async |client: &mut Client| {
         while !gone.contains(&client.send_to_any(&request).await.error_code) {
@@ -77,14 +79,14 @@ pub async fn remove_and_reinstall(
             sleep(POLL_INTERVAL).await;
         }
     };
-    within(&cluster, "remove a node", unregister(client)).await?;
-    let has_replicas = placement(client).await.values().any(|replicas| replicas.contains(&node));
+    within(&cluster, "remove a node", unregister(remover)).await?;
+    let has_replicas = placement(remover).await.values().any(|replicas| replicas.contains(&node));
     if has_replicas {
         start(node);
         return wait_until_joined(client, &[node], |_| true).await;
     }
     // Its last replicas may have left since the first request.
-    within(&cluster, "remove a node", unregister(client)).await?;
+    within(&cluster, "remove a node", unregister(remover)).await?;
     crash_one(&cluster, others, &start).await;
     start(node);
     expect_expelled(&cluster, &[node]).await?;
