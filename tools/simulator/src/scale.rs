@@ -10,7 +10,7 @@ use millrace::node::NodeContext;
 use protocol::ErrorCode;
 use protocol::messages::CreateTopicsRequest;
 use protocol::messages::create_topics_request::CreatableTopic;
-use runtime::sim::{DiskFaults, NodeHandle, World, WorldOptions};
+use runtime::sim::{Disk, DiskFaults, NodeHandle, World, WorldOptions};
 use runtime::time::{Instant, sleep, timeout};
 use std::cell::RefCell;
 use std::net::SocketAddr;
@@ -122,6 +122,15 @@ fn resident_bytes() -> u64 {
     line.and_then(|line| line.split_whitespace().next()?.parse::<u64>().ok()).unwrap_or(0) << 10
 }
 
+/// The memory that a disk's files take. The zeros of a preallocated file take none.
+fn held_bytes(disk: &Disk) -> u64 {
+    const PAGE: usize = 4096;
+    let held = |content: &[u8]| -> usize {
+        content.chunks(PAGE).filter(|page| **page != [0; PAGE]).map(<[u8]>::len).sum()
+    };
+    disk.files("*").iter().filter_map(|path| disk.inspect(path, held)).sum::<usize>() as u64
+}
+
 impl Cluster {
     async fn measure(&self) -> Result<Counts, String> {
         let resident_before = resident_bytes();
@@ -133,7 +142,7 @@ impl Cluster {
         let (before, steps) = (self.world.traffic(), self.world.steps());
         sleep(IDLE_TIME).await;
         let (after, seconds) = (self.world.traffic(), IDLE_TIME.as_secs());
-        let disks: u64 = self.nodes.iter().map(|node| node.with_disk(|disk| disk.used())).sum();
+        let disks: u64 = self.nodes.iter().map(|node| node.with_disk(|it| held_bytes(it))).sum();
         let memory = resident_bytes().saturating_sub(resident_before + disks);
         let image = self.running()[0].metrics.image().ok_or("node 1 has no image")?;
         let controller = image.controller.ok_or("the metadata group has no leader")?;
