@@ -9,6 +9,7 @@ use std::process::Command;
 use record::BatchBuilder;
 
 use crate::drives::{command, drive, partitions_on, wait_offline};
+use crate::last_copies::{files, put_back};
 use crate::node::numbers::read_numbers;
 use crate::node::place::{Place, create, places, read, voters, wait_in_sync, write};
 use crate::node::requests::{alter_broker, alter_topic, produce};
@@ -78,9 +79,10 @@ fn discarding_lost_drives_prefers_the_longest_of_several_strays() {
     create(&places[0], "t", 1, 3);
     write_and_flush(&places, 0..10);
     let [own, other] = drives_of(&places[0]);
-    let mut copy = Command::new("cp");
-    copy.arg("-a").arg(own.join("t-0")).arg(other.join("t-0.restored-stray"));
-    assert!(copy.status().unwrap().success());
+    // The node runs, so a temporary file may go while the directory is copied.
+    let stray = other.join("t-0.restored-stray");
+    fs::create_dir(&stray).unwrap();
+    put_back(&stray, &files(&own.join("t-0")));
     write_and_flush(&places, 10..20);
     let _nodes = discard_with_a_stray(&places, nodes);
     wait_in_sync(&places[0], "t", 3);
