@@ -4,7 +4,7 @@ use std::io::ErrorKind;
 use std::path::Path;
 
 use local_store::log::{LastBatch, LogError, first_batch_in, last_batch_in, last_valid_batch_in};
-use record::BatchBuilder;
+use record::{BatchBuilder, BatchHeader};
 use runtime::fs;
 use runtime::sim::{DiskOperation, FaultRule};
 
@@ -103,5 +103,20 @@ fn the_valid_batches_of_a_torn_directory_are_found_behind_corrupt_first_headers(
         assert_eq!(first_batch_in(dir, last).await.unwrap().start_offset, 0);
         node.with_disk(|disk| disk.make_unreadable(torn, 0));
         assert!(matches!(last_valid_batch_in(dir).await, Err(LogError::Corrupt { .. })));
+    });
+}
+
+#[test]
+fn a_batch_whose_offset_is_outside_of_its_segment_does_not_begin_a_directory() {
+    on_a_disk(|_| async move {
+        for offset in [-1, 1 << 32, i64::MAX] {
+            let mut first = batch(0, b"a");
+            first[..8].copy_from_slice(&offset.to_be_bytes());
+            let last = batch(1, b"b");
+            write(&[first, last.clone()]).await;
+            let last = BatchHeader::parse(&last).unwrap();
+            let found = first_batch_in(Path::new(DIR), last).await.unwrap();
+            assert_eq!((found.start_offset, found.header), (0, last), "{offset}");
+        }
     });
 }

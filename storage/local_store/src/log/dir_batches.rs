@@ -53,7 +53,7 @@ pub async fn first_batch_in(dir: &Path, last: BatchHeader) -> Result<FirstBatch,
         let Some((base, FileKind::Log)) = file_names::parse(&entry.name) else { continue };
         match scan(dir, base, 0).await?.next_verified().await {
             // No checksum covers the base offset, which a power loss may have zeroed.
-            Ok(Some((header, _))) if header.base_offset >= base => {
+            Ok(Some((header, _))) if offsets_of(base).contains(&header.base_offset) => {
                 start_offset = start_offset.min(header.base_offset);
                 return Ok(FirstBatch { start_offset, header });
             }
@@ -143,6 +143,11 @@ pub(super) async fn last_batch_of(dir: &Path, base: i64) -> Result<Option<BatchH
     Ok(None)
 }
 
+/// The offsets that a segment can hold.
+fn offsets_of(base: i64) -> RangeInclusive<i64> {
+    base..=base.saturating_add(u32::MAX.into())
+}
+
 /// The positions from which to look for a segment's last batch, the quicker one first.
 async fn search_starts(dir: &Path, base: i64) -> Result<impl Iterator<Item = u64>, LogError> {
     Ok(last_index_entry(dir, base).await?.map(|(_, position)| position).into_iter().chain([0]))
@@ -168,7 +173,7 @@ async fn search_last_batch(
 ) -> Result<Option<BatchHeader>, LogError> {
     let mut allowance = scan.remaining() * REJECTED_BYTES_FACTOR_MAX;
     // No checksum covers a batch's base offset or its length.
-    let (mut offsets, mut last) = (base..=base.saturating_add(u32::MAX.into()), None);
+    let (mut offsets, mut last) = (offsets_of(base), None);
     while scan.remaining() >= BATCH_OVERHEAD as u64 {
         let header = BatchHeader::parse_prefix(&scan.peek(BATCH_OVERHEAD).await?).ok();
         let header = header.filter(|it| it.size as u64 <= scan.remaining());
