@@ -12,7 +12,7 @@ use rustix::process::{Signal, kill_process};
 use crate::drives::{command, describe, drive, partitions_on, wait_offline};
 use crate::node::place::{Place, create, places, read, sentence, write};
 use crate::node::process::{binary, rejected};
-use crate::node::requests::{batch, produce};
+use crate::node::requests::{alter_topic, batch, produce};
 use crate::node::{Node, eventually};
 
 pub type Files = BTreeMap<PathBuf, Vec<u8>>;
@@ -298,6 +298,30 @@ fn a_shorter_directory_of_another_history_on_another_drive_is_kept() {
     let leftover = drive(place, 'b').join("t-0");
     fs::create_dir_all(&leftover).unwrap();
     put_back(&leftover, &fork);
+    let _node = Node::run(command(place, "", "ab"));
+    eventually("the directory is renamed", || (!leftover.exists()).then_some(()));
+    assert_eq!(strays(place).iter().map(|dir| records_in(dir)).sum::<i64>(), 2);
+}
+
+#[test]
+fn the_old_directory_of_a_move_is_kept_if_the_only_replica_has_become_corrupt() {
+    let dir = tempfile::tempdir().unwrap();
+    let place = &places(dir.path(), &[1])[0];
+    let node = Node::run(command(place, "", "ab"));
+    create_on(place, "t", 'a');
+    alter_topic(&node, "t", "segment.bytes", Some("1048576"));
+    let large = batch(600_000, None);
+    (0..2).for_each(|_| assert_eq!(produce(&mut node.connect(), "t", 0..1, &large), [0]));
+    assert!(node.stop().success());
+    let [own, leftover] = ['a', 'b'].map(|name| drive(place, name).join("t-0"));
+    fs::create_dir_all(&leftover).unwrap();
+    put_back(&leftover, &files(&own));
+    assert!(own.join(format!("{:020}.log", 1)).exists(), "the first segment is closed");
+    let first = own.join(format!("{:020}.log", 0));
+    let mut bytes = fs::read(&first).unwrap();
+    *bytes.last_mut().unwrap() ^= 1;
+    fs::write(&first, bytes).unwrap();
+
     let _node = Node::run(command(place, "", "ab"));
     eventually("the directory is renamed", || (!leftover.exists()).then_some(()));
     assert_eq!(strays(place).iter().map(|dir| records_in(dir)).sum::<i64>(), 2);

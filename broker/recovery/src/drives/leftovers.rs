@@ -15,7 +15,9 @@ use local_store::log::{
     last_batch_in, rename_dirs,
 };
 use metadata::PartitionId;
-use replica::{Checkpointer, Maintenance, Membership, Partition, Partitions, ReplicaShard};
+use replica::{
+    Checkpointer, Maintenance, Membership, OnlineLog, Partition, Partitions, ReplicaShard,
+};
 use runtime::fs::{self, File, OpenOptions};
 use runtime::task::yield_if_slice_used;
 use upkeep::partition_of;
@@ -39,10 +41,17 @@ struct Orphan;
 
 impl Proof for Orphan {}
 
+/// A replica that may have a directory on another drive than its own.
+struct Noted {
+    id: PartitionId,
+    drive: Arc<Drive>,
+    /// The replica's files are a new copy of that directory, so any hole of theirs is in both.
+    is_just_copied: bool,
+}
+
 /// Deletes what replicas have left behind on drives.
 pub struct Leftovers {
-    /// Replicas that may have a directory on another drive than their own, with that drive.
-    noted: RefCell<Vec<(PartitionId, Arc<Drive>)>>,
+    noted: RefCell<Vec<Noted>>,
     unused_spills: Rc<UnusedSpills>,
     shard: ShardContext,
     images: Images,
@@ -76,12 +85,17 @@ impl Leftovers {
 
     /// Notes that a replica has left its directory on `drive`.
     pub(super) fn note(&self, id: PartitionId, drive: Arc<Drive>) {
-        self.noted.borrow_mut().push((id, drive));
+        self.noted.borrow_mut().push(Noted { id, drive, is_just_copied: false });
+    }
+
+    /// Notes that a relocation has just copied a replica from `drive`.
+    pub(super) fn note_copied(&self, id: PartitionId, drive: Arc<Drive>) {
+        self.noted.borrow_mut().push(Noted { id, drive, is_just_copied: true });
     }
 
     /// Whether a directory of the replica awaits deletion on a drive that `is_drive` accepts.
     pub(super) fn has(&self, id: PartitionId, is_drive: impl Fn(&Drive) -> bool) -> bool {
-        self.noted.borrow().iter().any(|(noted, drive)| *noted == id && is_drive(drive))
+        self.noted.borrow().iter().any(|it| it.id == id && is_drive(&it.drive))
     }
 
     /// Finishes the deletions that a previous run began; once per node, before startup has settled.
@@ -155,25 +169,29 @@ impl Leftovers {
     /// Deletes the noted directories whose replica is online elsewhere, or whose topic is gone.
     pub(crate) async fn delete_due(self: &Rc<Self>) {
         let mut noted = self.noted.take();
-        noted.retain(|(_, drive)| drive.is_online());
+        noted.retain(|it| it.drive.is_online());
         // A replica that is being added again may use the directory, unless that is cancelled.
         let must_wait = |id: PartitionId| match self.partitions.get(id) {
             Some(partition) => partition.is_offline(),
             None => self.is_being_added(id),
         };
-        let (waiting, due): (Vec<_>, Vec<_>) =
-            noted.into_iter().partition(|(id, _)| must_wait(*id));
-        self.noted.borrow_mut().extend(waiting);
+        let (waiting, due): (Vec<_>, Vec<_>) = noted.into_iter().partition(|it| must_wait(it.id));
+        let postpone =
+            |noted: Vec<Noted>| noted.into_iter().for_each(|it| self.note(it.id, it.drive));
+        postpone(waiting);
         if due.is_empty() {
             return;
         }
         let drive_of =
             |id: PartitionId| self.partitions.get(id).map(|partition| partition.drive().id);
-        let checkpointed: Vec<_> = due.iter().map(|(id, _)| drive_of(*id)).collect();
+        let checkpointed: Vec<_> = due.iter().map(|it| drive_of(it.id)).collect();
         if self.checkpointer.checkpoint_now().await.is_err() {
-            return self.noted.borrow_mut().extend(due);
+            return postpone(due);
         }
-        for ((id, drive), checkpointed) in due.into_iter().zip(checkpointed) {
+        for (Noted { id, drive, is_just_copied }, checkpointed) in due.into_iter().zip(checkpointed)
+        {
+            // This may read the whole replica, so it does not hold the lock.
+            let is_whole = is_just_copied || self.is_whole(id).await;
             // A replica changes its drive only under this lock, or while it is offline.
             let _lock = self.maintenance.lock().await;
             let deleted = match self.partitions.get(id) {
@@ -181,7 +199,7 @@ impl Leftovers {
                     self.note(id, drive);
                     continue;
                 }
-                Some(partition) => self.delete_duplicate(&partition, &drive).await,
+                Some(partition) => self.delete_duplicate(&partition, &drive, is_whole).await,
                 None => self.delete_orphan(id, &drive).await,
             };
             if let Err(error) = deleted {
@@ -190,7 +208,21 @@ impl Leftovers {
         }
     }
 
-    async fn delete_duplicate(&self, partition: &Partition, drive: &Drive) -> Result<(), LogError> {
+    /// Whether this shard's replica counts as a copy of all its offsets.
+    async fn is_whole(&self, id: PartitionId) -> bool {
+        let Some(Ok(log)) = self.partitions.get(id).as_ref().map(OnlineLog::of) else {
+            return false;
+        };
+        let end = log.partition().log_summary().end_offset;
+        log.is_copy_of(0..end, &self.membership).await
+    }
+
+    async fn delete_duplicate(
+        &self,
+        partition: &Partition,
+        drive: &Drive,
+        is_whole: bool,
+    ) -> Result<(), LogError> {
         let (own, dir) = (partition.dir(), drive.path.join(partition.name()));
         if *own == dir {
             return Ok(());
@@ -208,8 +240,11 @@ impl Leftovers {
             false => !continues(&own, &dir).await || !has_last_batch(partition, &dir).await?,
         };
         let is_last_copy = is_last_copy || has_more_than(&dir, partition).await?;
-        let reason =
-            if is_last_copy { RenameReason::Stray } else { RenameReason::deletion(Duplicate) };
+        let reason = match (is_last_copy, is_whole) {
+            (true, _) => RenameReason::Stray,
+            (false, false) => RenameReason::UnconfirmedStray,
+            (false, true) => RenameReason::deletion(Duplicate),
+        };
         self.log_store.rename_topic_dirs(&[(dir, partition.id.topic.0)], reason).await.map(drop)
     }
 

@@ -106,7 +106,7 @@ impl Relocator {
             true => match self.transfer_and_switch(&log, &to).await {
                 Ok(true) => {
                     tracing::info!(partition = name, %dir, "moved a replica to another directory");
-                    return self.leftovers.note(partition.id, from);
+                    return self.leftovers.note_copied(partition.id, from);
                 }
                 Err(error) if log.check().is_ok() => error.to_string(),
                 Ok(false) | Err(_) => {

@@ -2,8 +2,8 @@
 //! that fails while it holds one.
 //!
 //! Runs on shard 0, at startup and when a drive comes back. Such a log may hold the last copy of
-//! its records. That of a partition's only replica is kept as a stray unless the replica has them,
-//! or still has to be rebuilt from them. Any other becomes an unconfirmed stray.
+//! its records. That of a partition's only replica is deleted if the replica reads them back, and
+//! becomes a stray if the replica lacks its last batch. Any other becomes an unconfirmed stray.
 
 use std::collections::BTreeSet;
 use std::ops::Range;
@@ -18,8 +18,8 @@ use local_store::log::{
 use metadata::{METADATA_SHARD, PartitionId};
 use record::BatchHeader;
 use replica::{
-    Checkpointer, HandoverStages, Membership, Partitions, ReplicaObserver, ReplicaShard, Spill,
-    Spills, is_deleted, partition_of_spill,
+    Checkpointer, HandoverStages, Membership, OnlineLog, Partition, Partitions, ReplicaObserver,
+    ReplicaShard, Spill, Spills, is_deleted, partition_of_spill,
 };
 use runtime::fs;
 use runtime::task::Class;
@@ -114,39 +114,58 @@ impl UnusedSpills {
             (LastBatch::Unreadable, Some(_)) => false,
             (LastBatch::Found(last), Some(it)) => {
                 let offsets = first_batch_in(spill, last).await?.start_offset..last.next_offset();
-                let is_needed = move |there: Rc<Self>| async move { there.may_need(id, offsets) };
-                if self.on(it.shard, is_needed).await {
-                    // A rebuild trusts only those spill logs that are not known to differ.
-                    return Ok(RenameReason::UnconfirmedStray);
-                }
-                self.on(it.shard, move |there| there.is_in_replica(id, last)).await
+                let compare = move |there: Rc<Self>| there.compare_with_replica(id, offsets, last);
+                return Ok(self.on(it.shard, compare).await);
             }
         };
         Ok(if is_obsolete { RenameReason::deletion(RedundantSpill) } else { RenameReason::Stray })
     }
 
-    /// Whether the replica may have to take records from a spill log with these offsets.
-    fn may_need(&self, id: PartitionId, offsets: Range<i64>) -> bool {
-        let Some(partition) = self.partitions.get(id) else { return false };
-        let stored_end = match partition.drive().is_online() {
-            true => partition.log_summary().synced_end,
-            false => 0,
-        };
-        let first = offsets.start.max(stored_end).max(partition.state().log_start_offset());
-        let fills_gap = |spill: Spill| first < offsets.end.min(spill.summary().start_offset);
-        // The spill log may have batches that the replay found only as references.
-        !partition.state().lost_ranges().is_empty() || partition.spill().is_some_and(fills_gap)
+    /// The disposal of a spill log of the partition's only replica, which is on this shard.
+    async fn compare_with_replica(
+        self: Rc<Self>,
+        id: PartitionId,
+        offsets: Range<i64>,
+        last: BatchHeader,
+    ) -> RenameReason {
+        let Some(partition) = self.partitions.get(id) else { return RenameReason::Stray };
+        if may_need(&partition, &offsets) {
+            // A rebuild trusts only those spill logs that are not known to differ.
+            return RenameReason::UnconfirmedStray;
+        }
+        if offsets.end <= partition.state().log_start_offset() {
+            return RenameReason::deletion(RedundantSpill);
+        }
+        if !has_batch(&partition, &last).await {
+            return RenameReason::Stray;
+        }
+        match OnlineLog::of(&partition) {
+            Ok(log) if log.is_copy_of(offsets, &self.membership).await => {
+                RenameReason::deletion(RedundantSpill)
+            }
+            _ => RenameReason::UnconfirmedStray,
+        }
     }
+}
 
-    /// Whether the replica has this batch, or its log start offset has passed it.
-    async fn is_in_replica(self: Rc<Self>, id: PartitionId, batch: BatchHeader) -> bool {
-        let Some(partition) = self.partitions.get(id) else { return false };
-        let (start, end) = (partition.state().log_start_offset(), batch.next_offset());
-        let is_synced = partition.is_offline()
-            && partition.drive().is_online()
-            && end <= partition.log_summary().synced_end;
-        end <= start || is_synced || partition.has_flushed(&batch).await
-    }
+/// Whether the replica may have to take records from a spill log with these offsets.
+fn may_need(partition: &Partition, offsets: &Range<i64>) -> bool {
+    let stored_end = match partition.drive().is_online() {
+        true => partition.log_summary().synced_end,
+        false => 0,
+    };
+    let first = offsets.start.max(stored_end).max(partition.state().log_start_offset());
+    let fills_gap = |spill: Spill| first < offsets.end.min(spill.summary().start_offset);
+    // The spill log may have batches that the replay found only as references.
+    !partition.state().lost_ranges().is_empty() || partition.spill().is_some_and(fills_gap)
+}
+
+/// Whether the replica has flushed this batch, or is offline and has synced its offsets.
+async fn has_batch(partition: &Partition, batch: &BatchHeader) -> bool {
+    let is_synced = partition.is_offline()
+        && partition.drive().is_online()
+        && batch.next_offset() <= partition.log_summary().synced_end;
+    is_synced || partition.has_flushed(batch).await
 }
 
 impl ReplicaObserver for UnusedSpills {
@@ -184,6 +203,28 @@ mod tests {
             let (spills, dir) = (UnusedSpills::new(&bench.shard), with_a_batch.unwrap().dir());
             let disposal = spills.disposal_of(PartitionId { topic, index: 0 }, &dir).await;
             assert_eq!(disposal.unwrap(), RenameReason::UnconfirmedStray);
+        });
+    }
+
+    #[test]
+    fn a_spill_log_stays_if_the_only_replica_cannot_read_back_one_of_its_batches() {
+        on_a_shard(|bench| async move {
+            bench.write(0, 10).await;
+            bench.write(0, 11).await;
+            bench.shard.flusher.flush().await.unwrap();
+            let id = PartitionId { topic: TOPIC, index: 0 };
+            let own = bench.shard.partitions.get(id).unwrap().dir();
+            let (spill, name) = (own.with_extension("spill"), format!("{:020}.log", 0));
+            let mut bytes = fs::read(own.join(&name)).await.unwrap().to_vec();
+            fs::create_dir_all(&spill).await.unwrap();
+            fs::write_atomic(spill.join(&name), &bytes).await.unwrap();
+            let spills = UnusedSpills::new(&bench.shard);
+            let disposal = async || spills.disposal_of(id, &spill).await.unwrap();
+            assert_eq!(disposal().await, RenameReason::deletion(RedundantSpill));
+
+            bytes[record::layout::BATCH_OVERHEAD] ^= 1;
+            fs::write_atomic(own.join(&name), &bytes).await.unwrap();
+            assert_eq!(disposal().await, RenameReason::UnconfirmedStray);
         });
     }
 }

@@ -13,9 +13,8 @@ use std::time::Duration;
 use context::{ImageSubscriber, Images};
 use local_store::log::LogError;
 use metadata::{ImageDelta, PartitionId};
-use replica::{LogScrub, Observers, OnlineLog, Partitions, ReplicaShard};
+use replica::{Observers, OnlineLog, Partitions, ReplicaShard};
 use runtime::sync::Semaphore;
-use runtime::task;
 use runtime::time::sleep;
 
 use super::copying::is_shrinking;
@@ -90,7 +89,7 @@ impl RemainingReplicas {
         };
         let log_end = log.partition().log_summary().end_offset;
         let (end, result) = match log.scrub(offset).await {
-            Ok(Some(scrub)) => (scrub.end_offset(), read_all(scrub).await),
+            Ok(Some(scrub)) => (scrub.end_offset(), scrub.finish().await),
             Ok(None) => (log_end, Ok(())),
             Err(error) => (offset, Err(error)),
         };
@@ -122,13 +121,6 @@ enum Progress {
     Next(i64),
     Done,
     Retry,
-}
-
-async fn read_all(mut scrub: LogScrub<'_>) -> Result<(), LogError> {
-    while !scrub.step().await?.is_done {
-        task::yield_if_needed().await;
-    }
-    Ok(())
 }
 
 impl ImageSubscriber for RemainingReplicas {

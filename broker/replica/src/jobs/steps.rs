@@ -26,6 +26,14 @@ impl LogScrub<'_> {
     pub fn step(&mut self) -> Operation<'_, ScrubStep> {
         self.log.run(self.segment.step())
     }
+
+    /// Verifies the rest of the segment without a pause.
+    pub async fn finish(mut self) -> Result<(), LogError> {
+        while !self.step().await?.is_done {
+            runtime::task::yield_if_needed().await;
+        }
+        Ok(())
+    }
 }
 
 /// The replacement of corrupt segments. Until it is dropped, compaction and retention wait.

@@ -315,8 +315,10 @@ impl UnconfirmedStrays {
             let found = read.ok().and_then(|read| BatchHeader::parse(read.first()?).ok());
             finding = finding.max(sample.compare(kept, found.as_ref(), may_compact));
         }
-        let offsets = sample.start_offset.max(log_start)..sample.last.next_offset();
-        if finding == Finding::Redundant && (may_lack(&log, offsets).await || may_be_needed()) {
+        let offsets = sample.start_offset..sample.last.next_offset();
+        if finding == Finding::Redundant
+            && (!log.is_copy_of(offsets, &self.membership).await || may_be_needed())
+        {
             return Finding::Unknown;
         }
         finding
@@ -327,16 +329,6 @@ impl Sharded for UnconfirmedStrays {
     fn router(&self) -> &Router {
         &self.shard.router
     }
-}
-
-/// Whether a log's directory cannot be listed, or any of these offsets is in a known hole.
-async fn may_lack(log: &OnlineLog, offsets: Range<i64>) -> bool {
-    if offsets.is_empty() {
-        return false;
-    }
-    // The directory may have a placeholder that the log has not listed.
-    let Ok(stored) = Holes::in_dir(&log.partition().dir()).await else { return true };
-    stored.overlap(&offsets) || log.load_holes().await.map_or(true, |it| it.overlap(&offsets))
 }
 
 #[cfg(test)]

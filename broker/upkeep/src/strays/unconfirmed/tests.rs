@@ -105,6 +105,25 @@ fn a_stray_waits_while_the_replica_is_known_to_be_corrupt_among_its_offsets() {
 }
 
 #[test]
+fn a_stray_waits_if_the_only_replica_has_corruption_that_no_reader_has_found() {
+    on_a_shard(|bench| async move {
+        let upkeep = Upkeep::new(&ClusterShard::new(&bench.shard));
+        let dir = stray_after_a_record(&bench, &[11, 12, 13]).await;
+        for timestamp in [11, 12, 13] {
+            bench.write(0, timestamp).await;
+        }
+        bench.shard.flusher.flush().await.unwrap();
+        let partition = bench.shard.partitions.get(PartitionId { topic: TOPIC, index: 0 }).unwrap();
+        let segment = partition.dir().join("00000000000000000000.log");
+        let mut bytes = fs::read(&segment).await.unwrap().to_vec();
+        bytes[3 * batch(2, &[12]).len() - 1] ^= 1;
+        fs::write_atomic(&segment, &bytes).await.unwrap();
+        assert!(!is_resolved(&upkeep, &dir).await);
+        assert!(partition.known_holes().overlap(&(2..3)), "the next round reads nothing");
+    });
+}
+
+#[test]
 fn a_stray_waits_while_the_directory_of_the_replica_is_missing() {
     on_a_shard(|bench| async move {
         let upkeep = Upkeep::new(&ClusterShard::new(&bench.shard));
