@@ -9,7 +9,7 @@ use std::process::Command;
 use record::BatchBuilder;
 
 use crate::drives::{command, drive, partitions_on, wait_offline};
-use crate::last_copies::{files, put_back};
+use crate::last_copies::{files, put_back, records_in};
 use crate::node::numbers::read_numbers;
 use crate::node::place::{Place, create, places, read, voters, wait_in_sync, write};
 use crate::node::requests::{alter_broker, alter_topic, produce};
@@ -83,6 +83,7 @@ fn discarding_lost_drives_prefers_the_longest_of_several_strays() {
     let stray = other.join("t-0.restored-stray");
     fs::create_dir(&stray).unwrap();
     put_back(&stray, &files(&own.join("t-0")));
+    assert!(records_in(&stray) >= 10, "the copy has the flushed records");
     write_and_flush(&places, 10..20);
     let _nodes = discard_with_a_stray(&places, nodes);
     wait_in_sync(&places[0], "t", 3);
