@@ -5,10 +5,10 @@ use std::io::{BufRead, BufReader, Read};
 use std::ops::{Deref, DerefMut};
 use std::os::unix::process::CommandExt;
 use std::process::{Child, Command, ExitStatus, Output};
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Mutex, MutexGuard, PoisonError, mpsc};
 use std::time::Duration;
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, bail};
 use rustix::process::{
     Pid, Signal, WaitId, WaitIdOptions, kill_process, kill_process_group, waitid,
 };
@@ -18,6 +18,7 @@ use signal_hook::iterator::Signals;
 use crate::{MILLRACE_READY, poll};
 
 const PAUSE_TIMEOUT: Duration = Duration::from_secs(30);
+const READY_TIMEOUT: Duration = Duration::from_secs(300);
 
 /// Dereferences to [`Child`] for its id and pipes.
 pub struct Process {
@@ -44,12 +45,24 @@ impl Process {
     }
 
     /// Reads the piped standard output of a Millrace node up to its ready line, and closes it.
-    /// Fails if the node exits first.
+    /// Fails if the node exits first. A node that does neither is killed after five minutes.
     pub fn ready_line(&mut self) -> Result<String> {
+        self.ready_line_within(READY_TIMEOUT)
+    }
+
+    fn ready_line_within(&mut self, timeout: Duration) -> Result<String> {
         let output = self.child.stdout.take().context("standard output is not piped")?;
-        let mut reader = BufReader::new(output);
-        let line =
-            (&mut reader).lines().map_while(Result::ok).find(|it| it.contains(MILLRACE_READY));
+        let (sender, read) = mpsc::channel();
+        std::thread::spawn(move || {
+            let mut reader = BufReader::new(output);
+            let line =
+                (&mut reader).lines().map_while(Result::ok).find(|it| it.contains(MILLRACE_READY));
+            let _ = sender.send((line, reader));
+        });
+        let Ok((line, reader)) = read.recv_timeout(timeout) else {
+            self.crash()?;
+            bail!("the node is neither ready nor has it exited after {} s", timeout.as_secs());
+        };
         self.after_ready_line = String::from_utf8_lossy(reader.buffer()).into_owned();
         line.context("the node exited during startup")
     }
@@ -153,4 +166,21 @@ pub fn stop_children_when_interrupted() -> Result<()> {
         }
     });
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use std::os::unix::process::ExitStatusExt;
+    use std::process::Stdio;
+
+    use super::*;
+
+    #[test]
+    fn a_node_that_never_becomes_ready_is_killed() {
+        let mut silent = Command::new("cat");
+        let mut node = Process::spawn(silent.stdin(Stdio::piped()).stdout(Stdio::piped())).unwrap();
+        let error = node.ready_line_within(Duration::ZERO).unwrap_err().to_string();
+        assert!(error.contains("neither ready"), "{error}");
+        assert_eq!(node.wait().unwrap().signal(), Some(Signal::KILL.as_raw()));
+    }
 }

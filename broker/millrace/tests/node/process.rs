@@ -1,6 +1,7 @@
 //! The built binary as a child process: started, killed, stopped, started again on the same data.
 
 use std::io::{BufRead, BufReader};
+use std::os::unix::process::ExitStatusExt;
 use std::path::Path;
 use std::process::{ChildStderr, Command, ExitStatus, Output, Stdio};
 use std::sync::{Arc, Mutex};
@@ -10,7 +11,7 @@ use client::{Client, Connection};
 use rustix::process::Pid;
 use testkit::{Process, Signal};
 
-/// The timeout of every wait.
+/// The timeout of every wait, except that for a ready line.
 pub(super) const TIMEOUT: Duration = Duration::from_secs(30);
 
 pub struct Node {
@@ -38,7 +39,7 @@ pub fn dev(data: &Path, shards: usize, settings: &[&str]) -> Command {
     command
 }
 
-/// Runs a start that must fail. If the node becomes ready, it is killed and the test fails.
+/// Runs a start that must fail. If the node becomes ready or waits, it is killed and the test fails.
 pub fn rejected(mut command: Command) -> Output {
     let mut child = spawn(command.stdout(Stdio::piped()).stderr(Stdio::piped()));
     let is_ready = child.ready_line().is_ok();
@@ -47,6 +48,7 @@ pub fn rejected(mut command: Command) -> Output {
     }
     let output = child.wait_with_output().expect("it exits");
     assert!(!is_ready && !output.status.success(), "the node unexpectedly started: {command:?}");
+    assert_ne!(output.status.signal(), Some(Signal::KILL.as_raw()), "the node waited: {output:?}");
     output
 }
 
