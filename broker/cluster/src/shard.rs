@@ -73,6 +73,7 @@ pub struct ClusterShard {
     pub given_up: Rc<GivenUp>,
     /// Handles the events of the layer below, once the wiring connects it.
     pub events: Rc<ReplicaEvents>,
+    pub(crate) registration: Rc<Registration>,
     pub(crate) prober: Rc<Prober>,
     pub(crate) liveness: Rc<Liveness>,
     pub(crate) disk_progress: Rc<DiskProgress>,
@@ -140,6 +141,7 @@ impl ClusterShard {
             given_up,
             disk_progress: DiskProgress::new(replicas, &peers, &transfers),
             events,
+            registration,
             prober,
             liveness,
             upgrades,

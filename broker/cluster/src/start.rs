@@ -28,7 +28,9 @@ impl ClusterShard {
     /// A message if the peer listener cannot be bound.
     pub fn start_cluster(&self) -> Result<(), String> {
         let receiver = Receiver::new(self);
-        self.peers.listen(receiver, self.formation.nodes_in_log())?;
+        let nodes = self.formation.nodes_in_log();
+        self.registration.note_logged(&nodes);
+        self.peers.listen(receiver, nodes)?;
         self.replicas.membership.join();
         let election_timeout = self.replicas.shard.node.config.election_timeout;
         spawn(Class::Control, self.raft_receiver.clone().run_tick_loop(election_timeout));

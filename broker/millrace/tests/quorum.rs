@@ -309,6 +309,25 @@ fn a_dead_node_can_be_unregistered_and_its_id_is_free_once_no_partition_uses_it(
 }
 
 #[test]
+fn a_superseded_directory_is_rejected_although_only_its_wal_has_its_registration() {
+    let dir = TempDir::new().expect("a directory");
+    let all = places(dir.path(), &[1, 2, 3]);
+    let (founders, bootstrap) = (voters(&all[..2]), servers(&[&all[0], &all[1]]));
+    let nodes = start_all(&all[..2], &founders);
+    let no_checkpoint = ["--set", "millrace.checkpoint.interval.ms=3600000"];
+    let settings = |quorum: &str| format!("{quorum}\nprocess.roles=broker");
+    Node::run(all[2].command(&settings(&bootstrap), &no_checkpoint)).kill();
+    wait_fenced(&all[0], 3);
+    assert_eq!(unregister(&all[0], 3), (NONE, String::new()));
+    let successor = places(dir.path(), &[3])[0].start(&settings(&bootstrap));
+    for quorum in [bootstrap, founders] {
+        let sentence = all[2].rejected(&settings(&quorum));
+        assert!(sentence.contains("node.id=3 is used"), "{sentence}");
+    }
+    drop((nodes, successor));
+}
+
+#[test]
 fn unregistering_a_reassignment_target_leaves_the_partition_with_its_records() {
     let dir = TempDir::new().expect("a directory");
     let all = places(dir.path(), &[1, 2, 3]);
