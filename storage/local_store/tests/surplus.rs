@@ -85,8 +85,10 @@ impl Replica {
         log.surplus_may_begin_at(state.end_offset, &[]);
         declare(&log);
         log.append(&[], &[]).await.unwrap();
-        let segment = fs::read(log.dir().join("00000000000000000000.log")).await.unwrap();
-        assert_eq!(segment.len() as u64, log.bytes(), "the segment is truncated");
+        let segment = fs::read(log.dir().join(format!("{:020}.log", state.active.base_offset)))
+            .await
+            .unwrap();
+        assert_eq!(segment.len(), state.active.log_bytes as usize, "the segment is truncated");
         kept_offsets(&self.scratch.path()).await
     }
 }
@@ -104,6 +106,32 @@ fn an_extent_that_was_never_committed_is_truncated_unless_extents_are_ruled_out(
                 assert_eq!(replica.restart(state, declare).await, expected);
             });
         }
+    }
+}
+
+#[test]
+fn the_first_batch_of_an_emptied_log_is_kept_only_if_it_was_committed() {
+    for (is_committed, is_reopened) in [(false, false), (false, true), (true, false), (true, true)]
+    {
+        runtime::block_on(async move {
+            let mut replica = Replica::new(LogConfig::default());
+            replica.commit(2).await;
+            replica.log.delete_before(2);
+            replica.log.apply_retention(NOW).await.unwrap();
+            let emptied = replica.commit(0).await;
+            assert_eq!(emptied.active.base_offset, 2);
+            replica.log.mark_checkpointed(&emptied);
+            if is_reopened {
+                let dir = replica.log.dir();
+                replica.log = model::open(&model::store(), &dir, LogConfig::default(), emptied);
+            }
+            match is_committed {
+                true => assert_eq!(replica.commit(1).await.active.index_bytes, 0),
+                false => replica.write_ahead().await,
+            }
+            let kept = replica.restart(emptied, |_| ()).await;
+            assert_eq!(kept, Vec::from_iter(is_committed.then_some(2)), "reopened: {is_reopened}");
+        });
     }
 }
 

@@ -48,8 +48,6 @@ struct AppendPlan {
     active: ActiveState,
     pending: PendingIndexes,
     offsets: Range<i64>,
-    /// Leader epochs that start in these batches, with their start offsets.
-    epochs: Vec<(i32, i64)>,
 }
 
 impl Log {
@@ -85,7 +83,7 @@ impl Log {
             appended.skipped = batches.len() - rest.len();
             if let Some(last) = rest.last()
                 && parse(last, self.end_offset())?.partition_leader_epoch
-                    > self.state().latest_epoch
+                    > self.state().listed_epoch()
             {
                 self.load_epochs().await?;
             }
@@ -223,9 +221,7 @@ impl Inner {
             active: state.active,
             pending: PendingIndexes::default(),
             offsets: state.end_offset..state.end_offset,
-            epochs: Vec::new(),
         };
-        let mut latest_epoch = state.latest_epoch;
         for bytes in batches {
             let header = parse(bytes, plan.offsets.end)?;
             if header.base_offset != plan.offsets.end || header.last_offset_delta < 0 {
@@ -245,10 +241,6 @@ impl Inner {
             if ends_plan {
                 break;
             }
-            if header.partition_leader_epoch > latest_epoch {
-                latest_epoch = header.partition_leader_epoch;
-                plan.epochs.push((latest_epoch, header.base_offset));
-            }
             plan.active.add_batch(&header, self.config.index_interval_bytes, &mut plan.pending);
             plan.taken += 1;
             plan.bytes += header.size as u64;
@@ -267,14 +259,19 @@ impl Inner {
     /// Publishes the written batches. Returns whether the pending index bytes should be written.
     fn commit(&mut self, plan: AppendPlan, batches: &[Bytes]) -> Result<bool, LogError> {
         let offset = plan.offsets.start;
+        let (mut listed, mut epochs) = (self.segments.state().listed_epoch(), Vec::new());
         for bytes in batches {
-            BatchView::parse(bytes)
-                .and_then(|batch| self.producers.apply(&batch))
+            let header = BatchView::parse(bytes)
+                .and_then(|batch| self.producers.apply(&batch).map(|_| batch.header))
                 .map_err(|source| LogError::BadBatch { offset, source })?;
+            if header.partition_leader_epoch > listed {
+                listed = header.partition_leader_epoch;
+                epochs.push((listed, header.base_offset));
+            }
         }
         self.segments.append(plan.offsets, plan.bytes, plan.active, &plan.pending);
         self.extents.release(self.segments.state());
-        for (epoch, start_offset) in plan.epochs {
+        for (epoch, start_offset) in epochs {
             if self.epochs.update(|epochs| epochs.assign(epoch, start_offset)) {
                 self.segments.note_epoch(epoch);
             }

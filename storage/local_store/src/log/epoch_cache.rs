@@ -1,6 +1,7 @@
 //! The leader epochs of one log in memory, and whether their file is behind.
 //!
-//! Owned by the log's shard. The file is read on first use, and written by the next sync.
+//! Owned by the log's shard. The file is read on first use, and written by the next sync. It lists
+//! only epochs of which the log has a batch, because `surplus.rs` takes an entry as proof of one.
 
 use super::corruption::read_small;
 use super::error::LogError;
@@ -45,7 +46,7 @@ impl Log {
         Ok(self.inner.borrow().epochs.0.as_ref().map(|it| it.epochs.clone()).unwrap_or_default())
     }
 
-    /// Loads the leader epochs, once. Epochs that start after the end of the log are dropped.
+    /// Loads the leader epochs, once. Epochs without an offset in the log are dropped.
     pub(super) async fn load_epochs(&self) -> Result<(), LogError> {
         if self.inner.borrow().epochs.0.is_some() {
             return Ok(());
@@ -60,9 +61,7 @@ impl Log {
         if is_corrupt {
             tracing::error!(file = %path.display(), "resetting corrupt leader epoch checkpoint");
         }
-        let is_dirty = is_corrupt
-            | epochs.truncate_from_end(self.end_offset())
-            | epochs.truncate_from_start(self.log_start_offset());
+        let is_dirty = is_corrupt | epochs.truncate_to(self.log_start_offset()..self.end_offset());
         self.inner.borrow_mut().epochs.0.get_or_insert(Loaded { epochs, is_dirty });
         Ok(())
     }
@@ -72,8 +71,7 @@ impl Log {
 /// Returns whether it did; the next sync writes the file.
 pub async fn restore_epochs(log: &Log, mut known: LeaderEpochs) -> Result<bool, LogError> {
     let (stored, start) = (log.leader_epochs().await?, log.log_start_offset());
-    known.truncate_from_end(log.end_offset());
-    known.truncate_from_start(start);
+    known.truncate_to(start..log.end_offset());
     if stored.epoch_of(start).is_some() || known.epoch_of(start).is_none() {
         return Ok(false);
     }

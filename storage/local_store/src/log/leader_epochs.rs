@@ -2,6 +2,8 @@
 //!
 //! Pure. Invariant: epochs and start offsets both rise from entry to entry.
 
+use std::ops::Range;
+
 /// One leader epoch: the first offset written in it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct EpochStart {
@@ -86,6 +88,12 @@ impl LeaderEpochs {
         self.entries.drain(..floor);
         self.entries[0].start_offset = start_offset;
         true
+    }
+
+    /// Keeps the epochs that have one of these offsets. Returns whether anything changed.
+    pub(super) fn truncate_to(&mut self, offsets: Range<i64>) -> bool {
+        // In this order, because the first may move an epoch to the end.
+        self.truncate_from_start(offsets.start) | self.truncate_from_end(offsets.end)
     }
 
     /// The content of `leader-epoch-checkpoint`.

@@ -190,7 +190,8 @@ impl Log {
     pub fn delete_before(&self, offset: i64) -> i64 {
         let mut inner = self.inner.borrow_mut();
         if inner.segments.advance_start(offset) {
-            inner.epochs.update(|epochs| epochs.truncate_from_start(offset));
+            let end_offset = inner.segments.state().end_offset;
+            inner.epochs.update(|epochs| epochs.truncate_to(offset..end_offset));
         }
         inner.segments.state().log_start_offset
     }

@@ -52,6 +52,11 @@ impl LogState {
         }
     }
 
+    /// The newest epoch in `leader-epoch-checkpoint`, which lists none for an empty log.
+    pub(super) fn listed_epoch(&self) -> i32 {
+        if self.log_start_offset < self.end_offset { self.latest_epoch } else { -1 }
+    }
+
     /// Size of [`LogState::encode`].
     pub const ENCODED_BYTES: usize = 8 * 4 + 4 + 8 + 4 * 5 + 8 * 6;
 
