@@ -237,6 +237,9 @@ impl Voters {
         if status.last_index.0 != self.writer.applied_index() {
             return; // A pending entry may register one of them.
         }
+        if self.writer.applied().is_locked() {
+            return; // A change fails if any entry follows the one at which it was validated.
+        }
         let left = self.formation.joiners.borrow_mut().obsolete_learner(
             image,
             &status.membership,

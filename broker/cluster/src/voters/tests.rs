@@ -5,7 +5,7 @@ use std::future::poll_fn;
 use std::pin::{Pin, pin};
 use std::task::Poll;
 
-use metadata::{BrokerRecord, MetadataRecord, TopicId};
+use metadata::{BrokerRecord, MetadataRecord, TopicId, encode_records};
 use raft_group::{RaftOptions, decode_messages};
 use replica::fixture::{Bench, on_a_shard};
 
@@ -216,5 +216,23 @@ fn a_learner_that_has_caught_up_becomes_a_voter_only_once_it_responds_again() {
         assert_eq!(leader.status().last_index, before, "nothing is proposed yet");
         leader.run(addition, &[2, 3, 4]).await.unwrap();
         assert_eq!(leader.voters(), [1, 2, 3, 4]);
+    });
+}
+
+#[test]
+fn an_obsolete_learner_is_not_removed_between_the_validation_and_the_commit_of_a_change() {
+    on_a_shard(|bench| async move {
+        let leader = Leader::elected(bench).await;
+        leader.respond(&[2]).await;
+        let ClusterShard { metadata_writer: writer, voters, .. } = &*leader.shard;
+        let remove = encode_records(&[MetadataRecord::RemoveNode { node: NodeId(4) }]);
+        let (seen, term) = (leader.status().last_index.0, leader.status().term.0);
+        writer.applied().apply(seen, term, &remove.into());
+        let change = writer.applied().lock().await;
+        voters.remove_obsolete_learners(&writer.latest());
+        assert_eq!(leader.status().last_index.0, seen);
+        drop(change);
+        voters.remove_obsolete_learners(&writer.latest());
+        assert_eq!(leader.status().last_index.0, seen + 1);
     });
 }
