@@ -14,9 +14,7 @@ impl OnlineLog {
     /// has not found yet, or has forgotten in a restart.
     pub async fn is_copy_of(&self, offsets: Range<i64>, membership: &Membership) -> bool {
         let partition = self.partition();
-        // The local log of a tiered partition begins after what was uploaded.
-        let start = partition.log_summary().start_offset.max(partition.state().log_start_offset());
-        let offsets = offsets.start.max(start)..offsets.end;
+        let offsets = offsets.start.max(partition.local_start_offset())..offsets.end;
         if offsets.is_empty() {
             return true;
         }

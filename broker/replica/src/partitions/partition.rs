@@ -74,6 +74,12 @@ impl Partition {
         LogSummary::of(&self.log)
     }
 
+    /// The first offset that may be read from the local log. That of a tiered partition begins
+    /// after what was uploaded.
+    pub fn local_start_offset(&self) -> i64 {
+        self.log_summary().start_offset.max(self.state().log_start_offset())
+    }
+
     /// The offset below which compaction may have removed records: here, or on the replica from
     /// which the segments were copied.
     pub fn compacted_or_purged_offset(&self) -> i64 {

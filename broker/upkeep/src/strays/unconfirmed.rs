@@ -306,9 +306,7 @@ impl UnconfirmedStrays {
         if may_be_needed() {
             return Finding::Unknown;
         }
-        // The local log of a tiered partition begins after what was uploaded.
-        let log_start =
-            partition.log_summary().start_offset.max(partition.state().log_start_offset());
+        let log_start = partition.local_start_offset();
         let mut finding = Finding::Redundant;
         for kept in [sample.first, sample.last].iter().filter(|it| it.next_offset() > log_start) {
             let read = self.reader.read_committed_batches(sample.id, kept.last_offset(), 1).await;
