@@ -136,6 +136,20 @@ fn the_first_batch_of_an_emptied_log_is_kept_only_if_it_was_committed() {
 }
 
 #[test]
+fn a_committed_first_batch_is_kept_if_the_records_before_it_were_deleted_before_their_flush() {
+    runtime::block_on(async {
+        let replica = Replica::new(LogConfig::default());
+        replica.commit(1).await;
+        replica.log.delete_before(2);
+        replica.commit(1).await;
+        replica.log.apply_retention(NOW).await.unwrap();
+        let emptied = replica.commit(0).await;
+        assert_eq!(replica.commit(1).await.active.index_bytes, 0);
+        assert_eq!(replica.restart(emptied, |_| ()).await, [2]);
+    });
+}
+
+#[test]
 fn protected_batches_of_the_right_epoch_are_kept_whatever_is_corrupt_before_them() {
     // The corrupt byte of the batch at offset 2: its base offset, length, magic and records.
     for (byte, bits) in [(7, 1), (7, 2), (0, 0x7f), (10, 1), (8, 1), (16, 4), (100, 1)] {

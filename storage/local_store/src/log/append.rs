@@ -271,8 +271,13 @@ impl Inner {
         }
         self.segments.append(plan.offsets, plan.bytes, plan.active, &plan.pending);
         self.extents.release(self.segments.state());
+        // The batches may have been deleted before they were flushed.
+        let LogState { log_start_offset, end_offset, .. } = *self.segments.state();
         for (epoch, start_offset) in epochs {
-            if self.epochs.update(|epochs| epochs.assign(epoch, start_offset)) {
+            if self.epochs.update(|epochs| {
+                epochs.assign(epoch, start_offset)
+                    | epochs.truncate_to(log_start_offset..end_offset)
+            }) {
                 self.segments.note_epoch(epoch);
             }
         }
