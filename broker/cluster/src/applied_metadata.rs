@@ -205,7 +205,8 @@ impl AppliedMetadata {
         }
     }
 
-    /// Acquires the lock that serializes metadata changes.
+    /// Acquires the lock that serializes metadata changes. Membership changes need it too, because
+    /// a change fails if any entry follows the one at which it was validated.
     pub async fn lock(&self) -> Permit {
         self.one_at_a_time.acquire(1).await
     }

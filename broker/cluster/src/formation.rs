@@ -73,7 +73,7 @@ impl ClusterFormation {
                 Extended(it.cluster_view(), Some(it.metadata_log()))
             });
             peers.register_fallible(&part, async |call: JoinRequest, it: Rc<Self>, _| {
-                it.handle_join(call)
+                it.handle_join(call).await
             });
         }
         part
@@ -257,14 +257,44 @@ impl ClusterFormation {
 
     /// Handles a join request: adds the node to the metadata group as a learner unless it is a
     /// member.
-    fn handle_join(&self, Extended(join, supported): JoinRequest) -> Result<(), CallFailure> {
-        let rejected = |reason: String| CallFailure::new(NOT_CONTROLLER, reason);
+    pub(crate) async fn handle_join(&self, request: JoinRequest) -> Result<(), CallFailure> {
+        if self.admit(&request)? == JoinStep::Accept {
+            return Ok(());
+        }
+        let _lock = self.writer.applied().lock().await;
+        let replica = replica_of(request.0.node);
+        let propose = |change| {
+            self.raft.propose_conf_change(METADATA_GROUP, &ConfChange { changes: vec![change] })
+        };
+        // The metadata and the membership may have changed during the wait.
+        match self.admit(&request)? {
+            JoinStep::Accept => Ok(()),
+            JoinStep::RemoveLearner => {
+                let _ = propose(MemberChange::Remove(replica));
+                let reason = "removing the learner of this node's previous directory";
+                Err(CallFailure::new(NOT_CONTROLLER, reason))
+            }
+            JoinStep::AddLearner => match propose(MemberChange::AddLearner(replica)) {
+                Ok(_) => Ok(()),
+                Err(ProposeError::TooManyMembers { count, .. }) => {
+                    let reason = format!(
+                        "the cluster has {count} nodes, which is the maximum; remove one with \
+                         `millrace cluster remove`, then start this one again"
+                    );
+                    Err(CallFailure::new(JOIN_REJECTED, reason))
+                }
+                Err(error) => Err(CallFailure::new(NOT_CONTROLLER, error.to_string())),
+            },
+        }
+    }
+
+    /// Checks a join request and notes the node's address. Only the leader decides on a step.
+    fn admit(&self, Extended(join, supported): &JoinRequest) -> Result<JoinStep, CallFailure> {
         let image = self.writer.latest();
         let is_temporary = supported.unwrap_or(FormatVersion::V1) >= image.format_version()
             && !image.is_barred_directory(join.node, join.directory);
         let code = if is_temporary { ID_IN_USE } else { JOIN_REJECTED };
-        join.check(&image, supported).map_err(|reason| CallFailure::new(code, reason))?;
-        let replica = replica_of(join.node);
+        join.check(&image, *supported).map_err(|reason| CallFailure::new(code, reason))?;
         let address = NodeAddress {
             host: join.peer.0.clone(),
             port: join.peer.1,
@@ -274,35 +304,11 @@ impl ClusterFormation {
             // The node's address may have changed since its last run.
             connections.set_node(join.node.0, address);
         }
-        let status = self.raft.status(METADATA_GROUP);
-        let status = status.filter(|_| self.writer.leads_metadata());
-        let status =
-            status.ok_or_else(|| rejected("this node is not the metadata leader".into()))?;
-        let step =
-            self.joiners.borrow_mut().admit(&join, &image, &status.membership, Instant::now());
-        match step {
-            JoinStep::Accept => return Ok(()),
-            JoinStep::RemoveLearner => {
-                let change = ConfChange { changes: vec![MemberChange::Remove(replica)] };
-                let _ = self.raft.propose_conf_change(METADATA_GROUP, &change);
-                return Err(rejected(
-                    "removing the learner of this node's previous directory".into(),
-                ));
-            }
-            JoinStep::AddLearner => {}
-        }
-        let change = ConfChange { changes: vec![MemberChange::AddLearner(replica)] };
-        match self.raft.propose_conf_change(METADATA_GROUP, &change) {
-            Ok(_) => Ok(()),
-            Err(ProposeError::TooManyMembers { count, .. }) => {
-                let reason = format!(
-                    "the cluster has {count} nodes, which is the maximum; remove one with \
-                     `millrace cluster remove`, then start this one again"
-                );
-                Err(CallFailure::new(JOIN_REJECTED, reason))
-            }
-            Err(error) => Err(rejected(error.to_string())),
-        }
+        let status = self.raft.status(METADATA_GROUP).filter(|_| self.writer.leads_metadata());
+        let status = status.ok_or_else(|| {
+            CallFailure::new(NOT_CONTROLLER, "this node is not the metadata leader")
+        })?;
+        Ok(self.joiners.borrow_mut().admit(join, &image, &status.membership, Instant::now()))
     }
 }
 
@@ -327,10 +333,12 @@ mod tests {
             shard.metadata_writer.annotate(|image| image.apply(&finalize).is_ok());
             let (node, directory) = (NodeId(2), TopicId([9; 16]));
             let join = Join { node, directory, peer: ("h".to_owned(), 1), shards: 1 };
-            let rejected = shard.formation.handle_join(Extended(join.clone(), None)).unwrap_err();
+            let rejected =
+                shard.formation.handle_join(Extended(join.clone(), None)).await.unwrap_err();
             assert_eq!(rejected.code, JOIN_REJECTED);
             assert!(rejected.reason.ends_with("only supports version 1; upgrade it"));
-            let current = shard.formation.handle_join(Extended(join, Some(FormatVersion::V2)));
+            let current =
+                shard.formation.handle_join(Extended(join, Some(FormatVersion::V2))).await;
             assert_ne!(current.unwrap_err().code, JOIN_REJECTED);
         });
     }
@@ -347,7 +355,7 @@ mod tests {
             bench.run_until(|| shard.metadata_writer.leads_metadata()).await;
             let (node, directory) = (NodeId(nodes + 1), TopicId([9; 16]));
             let join = Join { node, directory, peer: ("h".to_owned(), 1), shards: 1 };
-            let rejected = shard.formation.handle_join(Extended(join, None)).unwrap_err();
+            let rejected = shard.formation.handle_join(Extended(join, None)).await.unwrap_err();
             assert_eq!(rejected.code, JOIN_REJECTED);
             let reason = rejected.reason;
             assert!(

@@ -209,6 +209,7 @@ impl Voters {
         is_done: impl Fn(&Membership) -> bool,
     ) -> Result<(), VoterChangeError> {
         loop {
+            let lock = self.writer.applied().lock().await;
             let status = self.led_metadata()?;
             if is_done(&status.membership) {
                 return Ok(());
@@ -221,6 +222,7 @@ impl Voters {
                 }
                 Err(error) => return Err(VoterChangeError::TimedOut(error.to_string())),
             }
+            drop(lock);
             sleep(POLL_INTERVAL).await;
         }
     }
@@ -238,7 +240,7 @@ impl Voters {
             return; // A pending entry may register one of them.
         }
         if self.writer.applied().is_locked() {
-            return; // A change fails if any entry follows the one at which it was validated.
+            return; // Waiting would delay the caller's check of the sessions.
         }
         let left = self.formation.joiners.borrow_mut().obsolete_learner(
             image,

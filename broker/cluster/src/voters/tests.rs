@@ -5,7 +5,8 @@ use std::future::poll_fn;
 use std::pin::{Pin, pin};
 use std::task::Poll;
 
-use metadata::{BrokerRecord, MetadataRecord, TopicId, encode_records};
+use controller::Join;
+use metadata::{BrokerRecord, FormatVersion, MetadataRecord, TopicId, encode_records};
 use raft_group::{RaftOptions, decode_messages};
 use replica::fixture::{Bench, on_a_shard};
 
@@ -233,6 +234,53 @@ fn an_obsolete_learner_is_not_removed_between_the_validation_and_the_commit_of_a
         assert_eq!(leader.status().last_index.0, seen);
         drop(change);
         voters.remove_obsolete_learners(&writer.latest());
+        assert_eq!(leader.status().last_index.0, seen + 1);
+    });
+}
+
+#[test]
+fn a_voter_change_waits_for_a_metadata_change() {
+    on_a_shard(|bench| async move {
+        let leader = Leader::elected(bench).await;
+        leader.respond(&[2, 3]).await;
+        let seen = leader.status().last_index;
+        let lock = leader.shard.metadata_writer.applied().lock().await;
+        let removal = change(false, 2);
+        let mut removal = pin!(leader.shard.voters.apply(&removal));
+        let mut polls = 0;
+        let a_few_ticks = poll_fn(|cx| {
+            polls += 1;
+            assert!(removal.as_mut().poll(cx).is_pending());
+            if polls < 5 { Poll::Pending } else { Poll::Ready(Ok(())) }
+        });
+        leader.run(a_few_ticks, &[2, 3]).await.unwrap();
+        assert_eq!(leader.status().last_index, seen);
+        drop(lock);
+        leader.run(removal, &[2, 3]).await.unwrap();
+        assert_eq!(leader.voters(), [1, 3]);
+    });
+}
+
+#[test]
+fn a_join_waits_for_a_metadata_change_unless_the_node_is_a_member() {
+    on_a_shard(|bench| async move {
+        let leader = Leader::elected(bench).await;
+        leader.respond(&[2, 3]).await;
+        let seen = leader.status().last_index.0;
+        let join = async |node| {
+            let (node, peer) = (NodeId(node), ("h".to_owned(), 1));
+            let join = Join { node, directory: DIRECTORY, peer, shards: 1 };
+            let request = Extended(join, Some(FormatVersion::LATEST));
+            leader.shard.formation.handle_join(request).await.unwrap();
+            Ok(())
+        };
+        let lock = leader.shard.metadata_writer.applied().lock().await;
+        assert!(poll_once(pin!(join(4))).await.is_ready());
+        let mut new = pin!(join(5));
+        assert!(poll_once(new.as_mut()).await.is_pending());
+        assert_eq!(leader.status().last_index.0, seen);
+        drop(lock);
+        new.await.unwrap();
         assert_eq!(leader.status().last_index.0, seen + 1);
     });
 }
