@@ -341,6 +341,25 @@ pub const ALL: &[RegressionSeed] = &[
         Feature::Watermarks,
         Feature::Complete,
     ]),
+    nodes(1799100000055, "simulator bug: a lost index hid batches before their upload").with(&[
+        Feature::Retention,
+        Feature::Compaction,
+        Feature::ProducerBound,
+        Feature::Scrubber,
+        Feature::LostIndexes,
+        Feature::ReturningReplica,
+        Feature::Transactions,
+        Feature::DriveSnapshot,
+        Feature::Tiered,
+        Feature::ConnectionMoves,
+        Feature::Recovery,
+        Feature::PlannedWork,
+        Feature::PollingClient,
+        Feature::Progress,
+        Feature::Isr,
+        Feature::Watermarks,
+        Feature::Complete,
+    ]),
 ];
 
 impl RegressionSeed {

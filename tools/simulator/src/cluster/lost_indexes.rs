@@ -1,5 +1,6 @@
 //! Feature `lost-indexes`: files that are derived from the segments are removed or truncated while
-//! their node is down. No check makes an allowance for that.
+//! their node is down. The checks allow for that only behind a corrupt header, where an upload may
+//! leave intact batches in a stray (`tiered/sole_replica.rs`).
 
 use super::Cluster;
 use super::features::Feature;

@@ -106,7 +106,16 @@ pub fn contains(node: &NodeHandle, at: &TopicPartition, wanted: &[u8]) -> bool {
     // The name of a spill log that was given up has a suffix.
     spilled.retain(|path| path.parent().is_some_and(|dir| dir.extension().is_none()));
     let wal = node.with_disk(|disk| disk.files("*.wal"));
-    let files = segments(node, at).into_iter().chain(wal).chain(spilled);
+    any_holds(node, segments(node, at).into_iter().chain(wal).chain(spilled), wanted)
+}
+
+/// Whether a stray directory of the partition contains these bytes.
+pub fn is_in_stray(node: &NodeHandle, (topic, index): &TopicPartition, wanted: &[u8]) -> bool {
+    let files = node.with_disk(|disk| disk.files(&format!("*/{topic}-{index}.*-stray/*.log")));
+    any_holds(node, files.into_iter(), wanted)
+}
+
+fn any_holds(node: &NodeHandle, mut files: impl Iterator<Item = PathBuf>, wanted: &[u8]) -> bool {
     let holds = |content: &[u8]| memchr::memmem::find(content, wanted).is_some();
-    node.with_disk(|disk| files.into_iter().any(|path| disk.inspect(path, holds) == Some(true)))
+    node.with_disk(|disk| files.any(|path| disk.inspect(path, holds) == Some(true)))
 }

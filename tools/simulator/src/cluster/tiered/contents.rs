@@ -84,6 +84,11 @@ impl Contents {
         self.0.insert(batch.header.base_offset, checked);
     }
 
+    /// Keeps the batches that `is_kept` accepts by their base offset and their checked bytes.
+    pub fn retain(&mut self, is_kept: impl Fn(i64, &[u8]) -> bool) {
+        self.0.retain(|offset, checked| is_kept(*offset, checked));
+    }
+
     /// Whether the batch at `offset` has these records.
     pub fn has(&self, offset: i64, records: &[u8]) -> bool {
         self.0.get(&offset).is_some_and(|batch| batch.ends_with(records))

@@ -107,15 +107,22 @@ impl SoleReplica<'_> {
             cluster.lasting.note_corrupt(&self.at, index);
         }
         self.heal().await?;
-        let readable = self.read(Isolation::Uncommitted).await?;
+        let mut readable = self.read(Isolation::Uncommitted).await?;
         self.enable_tiering().await?;
-        if cluster.below(3) == 0 {
+        let crashes = cluster.below(3) == 0;
+        if crashes {
             sleep(Duration::from_millis(cluster.below(8_000))).await;
             node.crash(faults::any_crash(cluster));
             self.heal().await?;
         }
         step("moved to the store", self.wait_until_cold()).await?;
         let uploaded = self.read(Isolation::Uncommitted).await?;
+        if crashes && cluster.has(Feature::LostIndexes) {
+            // Only the offset index leads past a corrupt header, and the restart may have lost it.
+            readable.retain(|offset, batch| {
+                uploaded.covers(offset) || !stored::is_in_stray(node, &self.at, batch)
+            });
+        }
         let wrong = readable.first_missing_from(&uploaded, ..);
         if let Some(offset) = wrong.or(uploaded.first_missing_from(&all, ..)) {
             return Err(format!("the upload of a corrupt replica lost or changed offset {offset}"));
