@@ -26,6 +26,9 @@ const IDLE: Duration = Duration::from_millis(10);
 /// The maximum interval for an unresponsive shard (a long task, a stopped process). It backs off
 /// because glommio counts pending wakers in 16 bits.
 const UNRESPONSIVE: Duration = Duration::from_millis(100);
+/// The signal ends a park, but not the spin before it. A longer spin would only delay a stranded
+/// start, because each heartbeat begins the spin again.
+pub(super) const SPIN_MAX: Duration = Duration::from_millis(100);
 
 /// Ignored by default and otherwise unused by the process.
 const INTERRUPT: libc::c_int = libc::SIGURG;

@@ -9,7 +9,7 @@ use glommio::{LocalExecutor, LocalExecutorBuilder, Placement, PoolPlacement};
 use super::blocking::Threads;
 use super::cpu_latency::SyncedWrites;
 use super::file_io::FileIo;
-use super::heartbeat::Heartbeat;
+use super::heartbeat::{Heartbeat, SPIN_MAX};
 pub use super::launch::fail_stop;
 use super::launch::{Prepared, Setup, launch, requested_backend, shard_error};
 use super::ring::Ring;
@@ -81,7 +81,7 @@ fn prepare(opts: &Options, setup: Setup) -> Result<GlommioShard, StartError> {
         .preempt_timer(opts.slice)
         .blocking_thread_pool_placement(PoolPlacement::Unbound(1));
     if !opts.spin.is_zero() {
-        builder = builder.spin_before_park(opts.spin);
+        builder = builder.spin_before_park(opts.spin.min(SPIN_MAX));
     }
     Ok(GlommioShard {
         executor: builder.make().map_err(|e| shard_error(id, e))?,
