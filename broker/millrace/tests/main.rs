@@ -60,6 +60,7 @@ mod monitoring;
 mod moving;
 mod next_steps;
 mod node;
+mod node_registration;
 mod offline_replicas;
 mod planned_work;
 mod polling_client;
