@@ -188,6 +188,14 @@ impl ImageSubscriber for Peers {
         for id in before.nodes.keys().filter(|id| !image.nodes.contains_key(*id)) {
             connections.remove_node(id.0);
         }
+        // A starting node takes addresses from its checkpoint and its log, which no image may show.
+        let is_unseen = |id: &NodeId| !before.knows_node(*id) && !image.nodes.contains_key(id);
+        for (id, removed) in image.removed.iter().filter(|(id, _)| is_unseen(id)) {
+            let directory = connections.node_state(id.0).and_then(|it| it.address.directory);
+            if removed.node.peering.as_ref().is_some_and(|it| Some(it.directory.0) == directory) {
+                connections.remove_node(id.0);
+            }
+        }
     }
 }
 
@@ -213,3 +221,6 @@ fn cluster_bytes(id: &str) -> Option<[u8; 16]> {
     }
     Some(folded)
 }
+
+#[cfg(test)]
+mod tests;
