@@ -89,6 +89,7 @@ impl Replica {
             .await
             .unwrap();
         assert_eq!(segment.len(), state.active.log_bytes as usize, "the segment is truncated");
+        assert_eq!(log.bytes(), state.closed_bytes + segment.len() as u64);
         kept_offsets(&self.scratch.path()).await
     }
 }
