@@ -22,7 +22,7 @@ from host import (
     stop,
 )
 
-RELEASES = {"0.4": "d312d99e", "0.5": "69523b61"}
+RELEASES = {"0.4": "d312d99e", "0.5": "c6ad39c7"}
 SONAME = "libmillrace.so.0"
 # Callers allocate these, or step through arrays of them. The other structures may grow at their end.
 FIXED_STRUCTURES = ("millrace_header", "millrace_partition")

@@ -18,7 +18,7 @@
 #include <stdint.h>
 
 // The version of this header: 10000 * major + 100 * minor + patch. Headers before 0.5 lack it.
-#define MILLRACE_VERSION 500
+#define MILLRACE_VERSION 600
 
 // In place of an offset: after the record that is the last when the broker is asked.
 #define MILLRACE_LATEST -1

@@ -3,7 +3,7 @@
   <modelVersion>4.0.0</modelVersion>
   <groupId>millrace</groupId>
   <artifactId>millrace-client</artifactId>
-  <version>0.5.0</version>
+  <version>0.6.0</version>
   <description>The Java interface of libmillrace, a polling Kafka client</description>
   <properties>
     <maven.compiler.release>22</maven.compiler.release>

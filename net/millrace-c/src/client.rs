@@ -13,7 +13,7 @@ use crate::state::{act, query};
 use crate::{Handle, millrace_client, millrace_options, millrace_topic};
 
 /// The version of this header: 10000 * major + 100 * minor + patch. Headers before 0.5 lack it.
-pub const MILLRACE_VERSION: u32 = 500;
+pub const MILLRACE_VERSION: u32 = 600;
 
 /// The bits of millrace_transports.
 #[derive(Debug, Clone, Copy)]

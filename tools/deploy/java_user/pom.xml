@@ -12,7 +12,7 @@
     <dependency>
       <groupId>millrace</groupId>
       <artifactId>millrace-client</artifactId>
-      <version>0.5.0</version>
+      <version>0.6.0</version>
     </dependency>
   </dependencies>
   <build>

@@ -6,7 +6,7 @@ use std::fs;
 use std::path::PathBuf;
 
 /// The commits of releases 0.1, 0.2 and so on.
-pub const COMMITS: [&str; 5] = ["c2a64c2", "b4192baa", "9ebdb257", "d312d99e", "69523b61"];
+pub const COMMITS: [&str; 5] = ["c2a64c2", "b4192baa", "9ebdb257", "d312d99e", "c6ad39c7"];
 
 /// The commit of a release such as `0.4` or `v0.4.0`. Any other name is left to git.
 fn commit_of(name: &str) -> &str {
