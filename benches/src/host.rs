@@ -23,6 +23,7 @@ pub struct Snapshot {
     broker_write_bytes: u64,
     device_write_bytes: u64,
     broker_rss_bytes: u64,
+    broker_anonymous_bytes: u64,
     broker_switches: u64,
     broker_read_bytes: u64,
     page_faults: u64,
@@ -47,6 +48,9 @@ pub struct Usage {
     /// Bytes written to the device by any process.
     pub device_write_bytes: u64,
     pub rss_bytes: u64,
+    /// The growth of the nodes' resident anonymous memory; 0 if it shrank. Page faults do not show
+    /// it, because a huge page counts as one.
+    pub touched_bytes: u64,
     pub broker_switches: u64,
     /// Bytes that the broker's process caused to be read from the device.
     pub broker_read_bytes: u64,
@@ -86,6 +90,7 @@ impl Snapshot {
             device_write_bytes: device(6) * SECTOR_BYTES,
             device_flushes: device(15),
             broker_rss_bytes: sum(&resident_of),
+            broker_anonymous_bytes: anonymous_bytes(brokers),
             broker_switches: sum(&thread_switches),
             broker_read_bytes: sum(&|pid| field(&proc_text(pid, "io"), "read_bytes:")),
             page_faults: sum(&|pid| stat_sum(pid, [7, 9])),
@@ -114,6 +119,7 @@ impl Snapshot {
             broker_write_bytes: end.broker_write_bytes - self.broker_write_bytes,
             device_write_bytes: end.device_write_bytes - self.device_write_bytes,
             rss_bytes: end.broker_rss_bytes,
+            touched_bytes: end.broker_anonymous_bytes.saturating_sub(self.broker_anonymous_bytes),
             broker_switches: end.broker_switches.saturating_sub(self.broker_switches),
             broker_read_bytes: end.broker_read_bytes.saturating_sub(self.broker_read_bytes),
             page_faults: end.page_faults.saturating_sub(self.page_faults),
@@ -131,6 +137,11 @@ pub fn cpu_seconds(pids: &[u32]) -> f64 {
 /// Resident memory of all nodes together.
 pub fn resident_bytes(pids: &[u32]) -> u64 {
     pids.iter().map(|pid| resident_of(*pid)).sum()
+}
+
+/// Resident memory of all nodes together, without mapped files such as the program itself.
+pub fn anonymous_bytes(pids: &[u32]) -> u64 {
+    pids.iter().map(|pid| 1024 * field(&proc_text(*pid, "status"), "RssAnon:")).sum()
 }
 
 /// The resident memory of the largest node.
@@ -307,4 +318,31 @@ fn device_statistics(data: &Path) -> Vec<u64> {
     let words = text.lines().map(|l| l.split_whitespace().collect::<Vec<_>>());
     let line = words.into_iter().find(|w| w.get(2).is_some_and(|n| *n == name));
     line.map(|w| w[3..].iter().map(|n| n.parse().unwrap_or(0)).collect()).unwrap_or_default()
+}
+
+#[cfg(test)]
+mod tests {
+    use std::hint::black_box;
+
+    use super::*;
+
+    #[test]
+    fn memory_counts_as_touched_once_it_is_written_and_not_when_it_is_freed() {
+        const BYTES: usize = 128 << 20;
+        // The other tests of this process allocate too.
+        const HALF: u64 = BYTES as u64 / 2;
+        let snapshot = || Snapshot::take(&[std::process::id()], Path::new("/"));
+
+        let start = snapshot();
+        let mut memory = black_box(vec![0u8; BYTES]);
+        assert!(start.until(&snapshot()).touched_bytes < HALF);
+
+        memory.iter_mut().step_by(4096).for_each(|byte| *byte = 1);
+        black_box(&memory);
+        let written = snapshot();
+        assert!(start.until(&written).touched_bytes > HALF);
+
+        drop(memory);
+        assert_eq!(written.until(&snapshot()).touched_bytes, 0);
+    }
 }

@@ -18,7 +18,7 @@ pub struct Metric {
 }
 
 impl Metric {
-    /// Whether it counts work per byte, which the speed of the host hardly changes.
+    /// Whether it counts work or memory, which the speed of the host hardly changes.
     pub fn is_count(&self) -> bool {
         self.negligible > EPSILON
     }
@@ -46,6 +46,12 @@ const fn neither(name: &'static str, unit: &'static str) -> Metric {
 
 const fn count(name: &'static str, negligible: f64) -> Metric {
     Metric { negligible, ..lower(name, "") }
+}
+
+/// A loss exceeds 3% of the baseline and the negligible amount together, so at least 8 MiB. Heaps
+/// and caches grow in steps of a few MiB.
+const fn memory(name: &'static str) -> Metric {
+    Metric { unit: "MiB", ..count(name, 256.0) }
 }
 
 /// All metrics in table order. A sample may have any subset.
@@ -104,6 +110,9 @@ pub const METRICS: &[Metric] = &[
     count("syncs per MiB", 1.0),
     count("system calls per MiB", 1.0),
     count("page faults per MiB", 5.0),
+    memory("memory touched"),
+    memory("memory touched, first read"),
+    memory("memory touched, cold"),
     higher("smallest replica", "%"),
     higher("removed of the topic", "%"),
     lower("resident", "MiB"),

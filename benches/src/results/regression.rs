@@ -156,6 +156,14 @@ mod tests {
     }
 
     #[test]
+    fn a_cache_that_grows_is_a_loss_and_a_few_more_slabs_are_not() {
+        assert_eq!(outcome("memory touched, cold", 130.0, &[600.0; 6]), (false, true));
+        assert_eq!(outcome("memory touched", 0.0, &[32.0; 6]), (false, true));
+        assert_eq!(outcome("memory touched", 0.0, &[6.0; 6]), (false, false));
+        assert_eq!(outcome("memory touched", 1_800.0, &[1_840.0; 6]), (false, false));
+    }
+
+    #[test]
     fn one_outlier_does_not_hide_a_large_loss_and_a_tail_must_lose_more() {
         assert_eq!(outcome("MB/s in", 100.0, &[120.0, 50.0]), (true, false));
         assert_eq!(outcome("MB/s in", 100.0, &[120.0, 50.0, 99.0]), (false, false));

@@ -127,12 +127,17 @@ impl Sample {
         self.errors.extend(&recorder.errors);
     }
 
-    /// The work for each MiB of `bytes` that was written or read.
+    /// The work for each MiB of `bytes` that was written or read, and the memory for all of them.
     pub fn set_counts(&mut self, usage: Usage, bytes: f64) {
         let per_mib = |count: u64| count as f64 * f64::from(1 << 20) / bytes;
         self.set("syncs per MiB", per_mib(usage.device_flushes));
         self.set("system calls per MiB", usage.system_calls.map_or(f64::NAN, per_mib));
         self.set("page faults per MiB", per_mib(usage.page_faults));
+        self.set_touched_memory(usage.touched_bytes);
+    }
+
+    pub fn set_touched_memory(&mut self, bytes: u64) {
+        self.set("memory touched", bytes as f64 / f64::from(1 << 20));
     }
 
     /// Sets the percentiles of a histogram in nanoseconds.

@@ -46,6 +46,7 @@ fn measure(
     }
     if count == 1 {
         sample.set("first ack, empty directory", ms(cluster.spawned));
+        sample.set_touched_memory(host::anonymous_bytes(&cluster.pids()));
     }
     if !settings.is_headline {
         let first_ack = |spawned| {
