@@ -32,6 +32,9 @@ const FIXED_IN_HEADLINE: [&str; 7] = [
 const FIXED_IN_TRADING: [&str; 7] =
     ["against_itself", "bootstrap", "departure", "load_nap", "load_wait", "only", "partitions"];
 
+/// A run with shorter windows is a check, which has no minute to wait for nodes to be in use.
+const LONG_WINDOW_SECONDS: f64 = 10.0;
+
 #[derive(Clone, Copy, ValueEnum)]
 pub enum Side {
     Kafka,
@@ -58,7 +61,7 @@ pub struct Args {
     /// List the scenarios instead of running any
     #[arg(long, exclusive = true)]
     pub list: bool,
-    /// Compare the headline rows with those of another build, and fail if this one is worse
+    /// Compare headline rows and new clusters with another build, and fail if this one is worse
     #[arg(long, value_name = "BINARY|RELEASE")]
     #[arg(conflicts_with_all = ["mode", "only", "against_itself", "bootstrap"])]
     #[arg(conflicts_with_all = ["kafka_threads", "glommio_bin"])]
@@ -130,7 +133,7 @@ pub struct Args {
     /// How leaders fail in the scenario `failover`
     #[arg(long, value_delimiter = ',', default_value = "kill,stop,pause")]
     departure: Vec<Departure>,
-    /// Seconds per measured point
+    /// Seconds per measured point; from 10 on, `new-cluster*` also measure their nodes in use
     #[arg(long, value_parser = seconds)]
     pub seconds: Option<f64>,
     /// Seconds of load on a fresh JVM before its first point
@@ -255,8 +258,10 @@ impl Args {
             given => given,
         };
         let wait = if suite.is_headline() || self.busy { Wait::Sleep } else { Wait::Spin };
+        let seconds = self.seconds.unwrap_or(seconds);
+
         Ok(Settings {
-            seconds: self.seconds.unwrap_or(seconds),
+            seconds,
             lead_in,
             warm_up: self.warm_up.unwrap_or(warm_up),
             nap: Duration::from_micros(self.load_nap),
@@ -274,6 +279,7 @@ impl Args {
             backlog_bytes: self.backlog_mb.unwrap_or(backlog_mb) * 1_000_000,
             counts_system_calls: suite == Suite::Against,
             is_headline: suite.is_headline(),
+            measures_nodes_in_use: seconds >= LONG_WINDOW_SECONDS,
             waits_for_device: !self.no_idle_wait,
             rests: !self.no_idle_wait && !quick && suite != Suite::Against,
             quick,

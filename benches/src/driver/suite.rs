@@ -9,7 +9,7 @@ pub enum Suite {
     /// Every scenario that has no flag of its own.
     General,
     Headline,
-    /// The headline rows on two builds of Millrace.
+    /// Most headline rows, and those of new clusters, on two builds of Millrace.
     Against,
     Backends,
     Busy,
@@ -22,17 +22,19 @@ pub enum Suite {
 pub const BACKEND_ROWS: [&str; 4] = ["latency", "unbatched", "ingest", "backlog"];
 /// Their setup does not fit the time of a comparison of builds.
 const SLOW_ROWS: [&str; 2] = ["java-producer", "deletion"];
+/// They guard against regressions, and are not part of the published comparison.
+const NEW_CLUSTER_ROWS: [&str; 3] = ["new-cluster", "new-cluster-ingest", "new-cluster-tls"];
 const SINGLES: [&str; 3] = ["hot-path", "agreement", "polls"];
 
 impl Suite {
     pub fn contains(self, scenario: &Scenario) -> bool {
         let is_trading = (80..=83).contains(&scenario.number);
+        let has_headline = !scenario.headline.is_empty();
+
         match self {
             Suite::General => !is_trading && !SINGLES.contains(&scenario.name),
-            Suite::Headline => !scenario.headline.is_empty(),
-            Suite::Against => {
-                Suite::Headline.contains(scenario) && !SLOW_ROWS.contains(&scenario.name)
-            }
+            Suite::Headline => has_headline && !NEW_CLUSTER_ROWS.contains(&scenario.name),
+            Suite::Against => has_headline && !SLOW_ROWS.contains(&scenario.name),
             Suite::Backends => BACKEND_ROWS.contains(&scenario.name),
             Suite::Busy => scenario.name == "busy",
             Suite::Trading => is_trading,
@@ -103,6 +105,16 @@ mod tests {
             40 41 42 43 44 50 51 52 53 55 56 57 60 61 62 65 66 70 71 72 75 77 78 79 80 81 82 83";
         for number in numbers.split(' ') {
             assert_eq!(names(Suite::General, number).len(), 1, "{number}");
+        }
+    }
+
+    #[test]
+    fn new_clusters_are_compared_between_builds_and_not_published() {
+        for name in NEW_CLUSTER_ROWS {
+            let scenario = Suite::General.select(&[name.to_owned()]).unwrap()[0];
+
+            assert!(Suite::Against.contains(scenario), "{name}");
+            assert!(!Suite::Headline.contains(scenario), "{name}");
         }
     }
 

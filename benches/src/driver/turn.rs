@@ -95,8 +95,13 @@ impl<'a> Turn<'a> {
                     let seconds = (settings.warm_up * REHEARSAL_SHARE
                         / settings.durabilities.len() as f64)
                         .max(0.1);
-                    let settings =
-                        Settings { seconds, is_headline: true, rests: false, ..settings.clone() };
+                    let settings = Settings {
+                        seconds,
+                        is_headline: true,
+                        measures_nodes_in_use: false,
+                        rests: false,
+                        ..settings.clone()
+                    };
                     settings
                         .for_each_durability(|it| on_clean_stage(cluster, it, &settings, run))?;
                 }

@@ -106,6 +106,7 @@ pub const METRICS: &[Metric] = &[
     lower("CPU, busiest HTTP worker", "%"),
     neither("client CPU", "%"),
     count("device bytes per byte", 0.2),
+    count("device bytes per byte and replica", 0.2),
     count("device reads per byte", 0.2),
     count("syncs per MiB", 1.0),
     count("system calls per MiB", 1.0),

@@ -131,6 +131,7 @@ pub fn scenarios_to_repeat(results: &Results) -> Vec<String> {
 mod tests {
     use super::*;
     use crate::driver::Suite;
+    use crate::results::metric::METRICS;
 
     /// Whether the scenario is repeated, and whether the run has a loss.
     fn outcome(metric: &str, old: f64, new: &[f64]) -> (bool, bool) {
@@ -200,6 +201,16 @@ mod tests {
             let mut results = Results::example(Suite::Against, metric, &[[10.0, new]; 2]);
             (results.setup.pairs, results.section_mut("tls").rounds) = (2, 3);
             assert_eq!(scenarios_to_repeat(&results).len(), repeated, "{metric} {new}");
+        }
+    }
+
+    #[test]
+    fn many_shards_on_one_cpu_are_judged_only_by_counts() {
+        for metric in METRICS.iter().filter(|it| it.better == Better::Lower) {
+            let mut results = Results::example(Suite::Against, metric.name, &[[1.0, 1e3]; 6]);
+            results.sections[0].scenario = "new-cluster-tls".to_owned();
+
+            assert_eq!(has_loss(&results), metric.is_count(), "{}", metric.name);
         }
     }
 

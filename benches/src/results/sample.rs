@@ -136,6 +136,12 @@ impl Sample {
         self.set_touched_memory(usage.touched_bytes);
     }
 
+    /// Divides the device bytes of all nodes by the number of replicas.
+    pub fn set_device_bytes_per_replica(&mut self, replicas: u16) {
+        let all_replicas = self.get("device bytes per byte");
+        self.set("device bytes per byte and replica", all_replicas / f64::from(replicas));
+    }
+
     pub fn set_touched_memory(&mut self, bytes: u64) {
         self.set("memory touched", bytes as f64 / f64::from(1 << 20));
     }

@@ -4,7 +4,8 @@
 use self::Run::{New, Own, Shared};
 use super::scenario::{Run, Scenario};
 use crate::scenarios::clusters::{
-    balancer, failover, link, lost_nodes, many_groups, reassignment, rejoin, shard_moves,
+    balancer, failover, link, lost_nodes, many_groups, new_cluster, new_cluster_ingest,
+    new_cluster_tls, reassignment, rejoin, shard_moves,
 };
 use crate::scenarios::consumers::{
     backlog, catch_up, full_fetch, groups, large_assignment, late_consumer, share_group,
@@ -156,6 +157,21 @@ pub const SCENARIOS: &[Scenario] = &[
     both("new-node-16k", 97, New(new_node_16k::run), "the first 16 KiB batches of a new node")
         .headline(INGEST),
     both(
+        "new-cluster",
+        103,
+        New(new_cluster::run),
+        "8 MB/s in 16 KiB batches to a consumer, with three new replicas",
+    )
+    .headline(&[
+        "end-to-end p50",
+        "end-to-end p99",
+        "CPU per GB",
+        "device bytes per byte and replica",
+        "memory touched",
+    ])
+    .rehearsed()
+    .on_cluster(),
+    both(
         "replicated-latency",
         98,
         Shared(replicated_latency::run),
@@ -167,6 +183,28 @@ pub const SCENARIOS: &[Scenario] = &[
     both("replicated", 4, Shared(replicated::run), "1 MiB batches with three replicas")
         .headline(INGEST)
         .on_cluster(),
+    both(
+        "new-cluster-ingest",
+        104,
+        New(new_cluster_ingest::run),
+        "the first 1 MiB batches of three new replicas",
+    )
+    .headline(&[
+        "MB/s in",
+        "CPU per GB",
+        "device bytes per byte and replica",
+        "memory touched",
+        "smallest replica",
+    ])
+    .on_cluster(),
+    ours(
+        "new-cluster-tls",
+        105,
+        Own(new_cluster_tls::run),
+        "the counts of new-cluster with TLS and 16 shards",
+    )
+    .headline(&["device bytes per byte and replica", "system calls per MiB", "memory touched"])
+    .on_cluster(),
     both("failover", 14, Own(failover::run), "a leader is killed, stopped or paused")
         .headline(&["unavailable p50", "unavailable max", "acknowledged and lost"])
         .any_durability()

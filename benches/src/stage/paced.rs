@@ -4,7 +4,7 @@ use anyhow::Result;
 
 use super::session::Stage;
 use crate::clock::now_ns;
-use crate::load::{Engine, OpenLoop};
+use crate::load::{Engine, OpenLoop, Recorder};
 use crate::results::Sample;
 
 #[derive(Clone, Copy)]
@@ -23,6 +23,9 @@ pub struct Paced {
 pub const STEADY: Paced = Paced { record_bytes: 1024, readers: 0, ..Paced::small(2_000) };
 
 impl Paced {
+    /// The time that the connections get to open before the first record is due.
+    pub const START_DELAY_SECONDS: f64 = 0.1;
+
     /// Single records of 256 B, to one consumer.
     pub const fn small(per_second: u32) -> Paced {
         let (per_second, batch_bytes) = (per_second as f64, 16 << 10);
@@ -42,12 +45,12 @@ impl Paced {
         Paced { per_second, batch_bytes: 64 << 10, burst: 60, every_record: false, ..STEADY }
     }
 
-    /// The first record is due once the connections have had time to open.
     pub fn plan(self, topic: &str) -> OpenLoop {
         let Paced { record_bytes, per_second, batch_bytes, burst, .. } = self;
-        let (topic, begin_ns) = (topic.to_owned(), now_ns() + 100_000_000);
+        let begin_ns = now_ns() + (Paced::START_DELAY_SECONDS * 1e9) as u64;
+
         OpenLoop {
-            topic,
+            topic: topic.to_owned(),
             partitions: vec![],
             record_bytes,
             per_second,
@@ -68,8 +71,20 @@ impl Paced {
 
     /// Writes to `topic` and reads it from its beginning for a window.
     pub fn run(self, stage: &mut Stage<'_>, topic: &str, point: &str) -> Result<Sample> {
-        let engine = self.engine(stage, topic)?;
-        let mut sample = stage.measure_paced(engine, point)?;
+        let mut engine = self.engine(stage, topic)?;
+        self.record(stage, &mut engine, &mut stage.recorder()?, point)
+    }
+
+    /// Runs an engine of this load until the recorder's window ends.
+    pub fn record(
+        self,
+        stage: &Stage<'_>,
+        engine: &mut Engine,
+        recorder: &mut Recorder,
+        point: &str,
+    ) -> Result<Sample> {
+        let mut sample = stage.record_paced(engine, recorder, point)?;
+
         // Records that a consumer has not reached are in no histogram.
         if sample.get("MB/s out") < 0.95 * sample.get("MB/s in") * self.readers as f64 {
             sample.withhold_latencies();

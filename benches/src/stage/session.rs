@@ -94,9 +94,20 @@ impl<'a> Stage<'a> {
 
     /// One window of a load at a fixed rate.
     pub fn measure_paced(&self, mut engine: Engine, point: &str) -> Result<Sample> {
-        let (mut recorder, mut sample) = (self.recorder()?, self.sample(point));
-        let usage = self.run(&mut engine, &mut recorder)?;
-        sample.take_load(&recorder, usage);
+        self.record_paced(&mut engine, &mut self.recorder()?, point)
+    }
+
+    /// Like [`Stage::measure_paced`], in the recorder's window. The load can go on in a later one.
+    pub fn record_paced(
+        &self,
+        engine: &mut Engine,
+        recorder: &mut Recorder,
+        point: &str,
+    ) -> Result<Sample> {
+        let usage = self.run(engine, recorder)?;
+
+        let mut sample = self.sample(point);
+        sample.take_load(recorder, usage);
         self.check_overload(&mut sample)?;
         if recorder.produce.len() < recorder.intended_records {
             sample.withhold_latencies();

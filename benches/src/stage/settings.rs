@@ -48,6 +48,8 @@ pub struct Settings {
     pub counts_system_calls: bool,
     /// Only the point of a scenario's headline rows.
     pub is_headline: bool,
+    /// Whether the scenarios of a new cluster go on to measure the same nodes in use.
+    pub measures_nodes_in_use: bool,
     /// Fewer and smaller points.
     pub quick: bool,
 }

@@ -52,6 +52,8 @@ impl Cluster {
             store.display()
         ))?;
         }
+        std::fs::write(self.authority_file(), authority.certificate())?;
+
         let trust = |key: &str| {
             let setting =
                 Setting { key: key.to_owned(), value: authority.certificate().to_owned() };
@@ -59,6 +61,22 @@ impl Cluster {
         };
         self.tls = Some(tls::Settings::collect(trust).load()?.client()?);
         Ok(())
+    }
+
+    /// Like [`Cluster::add_tls_listeners`], and Millrace's nodes use mutual TLS with each other.
+    pub fn add_tls_for_clients_and_peers(&mut self) -> Result<()> {
+        self.add_tls_listeners()?;
+
+        self.add_settings(&format!(
+            "listener.security.protocol.map=CONTROLLER:SSL,PLAINTEXT:PLAINTEXT,SSL:SSL\n\
+             listener.name.controller.ssl.client.auth=required\n\
+             ssl.truststore.type=PEM\nssl.truststore.location={}",
+            self.authority_file().display()
+        ))
+    }
+
+    fn authority_file(&self) -> PathBuf {
+        self.dir().join("ca.pem")
     }
 
     pub fn add_metrics_listeners(&mut self) -> Result<()> {
