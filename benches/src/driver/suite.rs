@@ -22,6 +22,9 @@ pub enum Suite {
 pub const BACKEND_ROWS: [&str; 4] = ["latency", "unbatched", "ingest", "backlog"];
 /// Their setup does not fit the time of a comparison of builds.
 const SLOW_ROWS: [&str; 2] = ["java-producer", "deletion"];
+/// A comparison of builds has time only for the rows that come close to these: `batches-16k` and
+/// `ingest`, the first read of `backlog`, and the new clusters.
+const SIMILAR_ROWS: [&str; 4] = ["batches-128k", "late-consumer", "new-node", "new-node-16k"];
 /// They guard against regressions, and are not part of the published comparison.
 const NEW_CLUSTER_ROWS: [&str; 3] = ["new-cluster", "new-cluster-ingest", "new-cluster-tls"];
 const SINGLES: [&str; 3] = ["hot-path", "agreement", "polls"];
@@ -34,7 +37,11 @@ impl Suite {
         match self {
             Suite::General => !is_trading && !SINGLES.contains(&scenario.name),
             Suite::Headline => has_headline && !NEW_CLUSTER_ROWS.contains(&scenario.name),
-            Suite::Against => has_headline && !SLOW_ROWS.contains(&scenario.name),
+            Suite::Against => {
+                has_headline
+                    && !SLOW_ROWS.contains(&scenario.name)
+                    && !SIMILAR_ROWS.contains(&scenario.name)
+            }
             Suite::Backends => BACKEND_ROWS.contains(&scenario.name),
             Suite::Busy => scenario.name == "busy",
             Suite::Trading => is_trading,
@@ -115,6 +122,16 @@ mod tests {
 
             assert!(Suite::Against.contains(scenario), "{name}");
             assert!(!Suite::Headline.contains(scenario), "{name}");
+        }
+    }
+
+    #[test]
+    fn a_comparison_of_builds_runs_an_omitted_row_only_if_it_is_named() {
+        let defaults = Suite::Against.select(&[]).unwrap();
+
+        for name in SLOW_ROWS.into_iter().chain(SIMILAR_ROWS) {
+            assert!(defaults.iter().all(|it| it.name != name), "{name}");
+            assert_eq!(names(Suite::Against, name), [name]);
         }
     }
 
