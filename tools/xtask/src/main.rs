@@ -50,7 +50,7 @@ enum Command {
     /// Check the repository's conventions: dependencies, names, sizes, formatting, documents
     Tidy(tidy::Args),
     /// Write the generated files: the request guard's table, the API matrix, the reference pages,
-    /// the C header
+    /// the C header, the table of crates
     Generate(generate::Args),
     /// Run real third-party clients against a fresh node
     #[command(disable_help_flag = true)]

@@ -1,10 +1,12 @@
 //! The list of generated files, and how each is written and checked.
 //!
-//! tidy checks the sources. The API matrix and the reference pages come from built code, and the C
-//! header from cbindgen, so tests check them and tidy has nothing to build.
+//! tidy checks the sources and the table of crates. The API matrix and the reference pages come
+//! from built code, and the C header from cbindgen, so tests check them and tidy has nothing to
+//! build.
 
-use super::{guard, messages, schemas};
+use super::{crates, guard, messages, schemas};
 use crate::tally::Tally;
+use crate::tidy::Tree;
 use crate::{proto_doc, step};
 use anyhow::{Context, Result};
 use clap::ValueEnum;
@@ -32,6 +34,8 @@ enum Part {
     Reference,
     /// The C header, net/millrace-c/include/millrace.h
     Header,
+    /// The table of crates in broker/README.md
+    Crates,
 }
 
 pub fn run(args: &Args) -> Result<bool> {
@@ -43,6 +47,8 @@ pub fn run(args: &Args) -> Result<bool> {
             (Part::Sources, false) => write_sources().map(|()| Vec::new())?,
             (Part::Matrix, true) => proto_doc::check()?,
             (Part::Matrix, false) => proto_doc::write().map(|()| Vec::new())?,
+            (Part::Crates, true) => crates::compare(&Tree::read()?)?,
+            (Part::Crates, false) => crates::write(&Tree::read()?).map(|()| Vec::new())?,
             (Part::Reference, check) => {
                 tally.run(&mut comparing_tests("millrace", "reference::", check))?;
                 continue;

@@ -8,12 +8,12 @@ use crate::step;
 use anyhow::Result;
 use cargo_metadata::DependencyKind;
 
-struct Layer {
-    name: &'static str,
+pub struct Layer {
+    pub name: &'static str,
     /// Separated by spaces.
-    crates: &'static str,
+    pub crates: &'static str,
     /// Lower layers that this one must not use.
-    avoids: &'static [&'static str],
+    pub avoids: &'static [&'static str],
 }
 
 const fn layer(name: &'static str, crates: &'static str, avoids: &'static [&'static str]) -> Layer {
@@ -21,7 +21,7 @@ const fn layer(name: &'static str, crates: &'static str, avoids: &'static [&'sta
 }
 
 /// Every crate that ships, lowest layer first.
-const LAYERS: &[Layer] = &[
+pub const LAYERS: &[Layer] = &[
     layer(
         "formats",
         "encoding limiter protocol record remote_log sasl tls bounded_regex record_filter",

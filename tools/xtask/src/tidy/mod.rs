@@ -22,4 +22,7 @@ mod tree;
 mod types;
 mod unused;
 
+pub use layers::{LAYERS, Layer};
+pub use markdown::GENERATED;
 pub use run::{Args, run};
+pub use tree::Tree;

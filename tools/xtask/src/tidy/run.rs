@@ -31,6 +31,7 @@ const MATRIX: &str = "the API matrix is current";
 const CHECKS: &[Check] = &[
     ("crates point down", layers::crates_point_down),
     ("crates are named after their folders", layers::folders_show_the_crates),
+    ("the table of crates is current", crate::generate::compare_crates),
     ("only runtime names the ring", dependencies::only_runtime_names_the_ring),
     ("no tokio in a shard", dependencies::no_tokio_in_a_shard),
     ("dependencies are named once", dependencies::dependencies_are_named_once),
