@@ -2,9 +2,9 @@
 //!
 //! `test` runs the tests and counts the skipped ones; `tidy` checks the repository's
 //! conventions; `generate` writes derived files; `compat`, `chaos`, `sim`, `bench`, `upgrade` and
-//! `fixtures` build their tool in the right profile and run it; `dist` builds the packages; `ci`
-//! runs everything that CI runs. Each suite ends with `N passed, N failed` and a matching exit
-//! code. Nothing here is linked into the broker.
+//! `fixtures` build their tool in the right profile and run it; `dist` builds the packages, and
+//! `manual` the site; `ci` runs everything that CI runs. Each suite ends with `N passed, N failed`
+//! and a matching exit code. Nothing here is linked into the broker.
 
 // A build tool runs outside shards, so it may use the real file system, clock and processes.
 #![allow(clippy::disallowed_methods, clippy::disallowed_types)]
@@ -18,6 +18,7 @@ mod dist;
 mod fuzz;
 mod generate;
 mod host;
+mod manual;
 mod pgo;
 mod proto_doc;
 mod releases;
@@ -73,6 +74,8 @@ enum Command {
     Dist(dist::Args),
     /// Build only the C library, with its header, CMake package, Java project and examples
     Library(dist::LibraryArgs),
+    /// Build the manual as a site with navigation and search, beside the API reference
+    Manual(manual::Args),
     /// Run the merge gate; with --full also the slow suites
     Ci(ci::Args),
 }
@@ -100,6 +103,7 @@ fn main() -> ExitCode {
         Command::Fixtures(args) => upgrade::write_fixtures(&args),
         Command::Dist(args) => dist::run(&args),
         Command::Library(args) => dist::install_library(&args),
+        Command::Manual(args) => manual::run(&args),
         Command::Ci(args) => ci::run(&args),
     };
     match done {

@@ -8,7 +8,8 @@ use super::tree::Tree;
 use anyhow::Result;
 use std::collections::{BTreeMap, BTreeSet};
 
-const INDEXES: [&str; 2] = ["docs/README.md", "docs/internals/README.md"];
+/// The navigation of the site is derived from these pages.
+pub const INDEXES: [&str; 2] = ["docs/README.md", "docs/internals/README.md"];
 
 /// What a link can lead to.
 struct Targets<'a> {
@@ -86,7 +87,7 @@ impl<'a> Targets<'a> {
 }
 
 /// The target of a link in `document`, from the root of the repository.
-fn resolve(document: &str, link: &str) -> String {
+pub fn resolve(document: &str, link: &str) -> String {
     if link.starts_with('#') {
         return format!("{document}{link}");
     }

@@ -23,6 +23,7 @@ mod types;
 mod unused;
 
 pub use layers::{LAYERS, Layer};
-pub use markdown::GENERATED;
+pub use links::{INDEXES, resolve};
+pub use markdown::{GENERATED, Page};
 pub use run::{Args, run};
 pub use tree::Tree;
