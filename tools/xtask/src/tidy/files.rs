@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 
 const FOLDERS: [&str; 10] =
     [".cargo", ".ci", "benches", "broker", "deploy", "docs", "net", "raft", "storage", "tools"];
-const FILES: [&str; 13] = [
+const FILES: [&str; 14] = [
     ".dockerignore",
     ".gitignore",
     "ARCHITECTURE.md",
@@ -17,6 +17,7 @@ const FILES: [&str; 13] = [
     "Cargo.toml",
     "LICENSE",
     "README.md",
+    "SECURITY.md",
     "clippy.toml",
     "deny.toml",
     "rust-toolchain.toml",
