@@ -5,8 +5,10 @@ use super::tree::Tree;
 use anyhow::Result;
 use std::collections::BTreeSet;
 
-const FOLDERS: [&str; 10] =
-    [".cargo", ".ci", "benches", "broker", "deploy", "docs", "net", "raft", "storage", "tools"];
+const FOLDERS: [&str; 11] = [
+    ".cargo", ".ci", ".github", "benches", "broker", "deploy", "docs", "net", "raft", "storage",
+    "tools",
+];
 const FILES: [&str; 14] = [
     ".dockerignore",
     ".gitignore",
