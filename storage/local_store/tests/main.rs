@@ -28,3 +28,5 @@ mod wal_crash;
 mod wal_files;
 mod wal_packing;
 mod wal_staging;
+#[cfg(simulation)]
+mod wal_zeros;

@@ -269,6 +269,7 @@ fn spare_files_are_deleted_on_request() {
         for number in 1..=40 {
             seal(&wal, number, 20_000);
             wal.write_queued().await.unwrap();
+            wal.settle().await.unwrap();
         }
         wal.release_before(wal.durable_end());
         wal.settle().await.unwrap();

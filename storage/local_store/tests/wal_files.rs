@@ -32,7 +32,7 @@ fn small_commits_stay_fast_while_a_wal_file_is_created_and_another_is_deleted() 
         let wal = new_wal().await;
         write_frames(&wal, 15).await;
         let (mut slowest, created) = (Duration::ZERO, wal.stats().files_created);
-        for _ in 0..500 {
+        for _ in 0..1_500 {
             wal.expect_small_commits(runtime::fs::SmallCommit::Latency);
             wal.seal(FrameBuilder::copy_of(b"order", None), FrameTag::default()).unwrap();
             let began = runtime::time::Instant::now();
@@ -41,7 +41,7 @@ fn small_commits_stay_fast_while_a_wal_file_is_created_and_another_is_deleted() 
             wal.release_before(wal.durable_end());
         }
         assert_eq!((wal.stats().files_created, wal.spare_bytes()), (created + 1, 0));
-        // Zeroing the file of 16 MiB takes the drive 170 ms.
+        // Zeroing the file of 8 MiB takes the drive 85 ms.
         assert!(slowest < Duration::from_millis(10), "{slowest:?}");
     });
 }
@@ -61,7 +61,7 @@ fn large_writes_zero_no_wal_file_and_small_ones_then_move_to_a_zeroed_one() {
             wal.write_queued().await.unwrap();
             wal.settle().await.unwrap();
         }
-        assert!(zeroed(&wal) >= 32 << 20);
+        assert!((4 << 20..=12 << 20).contains(&zeroed(&wal)), "{}", zeroed(&wal));
         assert_eq!((wal.durable_end().file, wal.stats().file_waits), (unwritten + 1, 0));
         drop(wal);
         let reader =

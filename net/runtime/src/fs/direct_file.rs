@@ -78,6 +78,20 @@ impl DirectFile {
         Ok(DirectFile(Opened::Plain(file)))
     }
 
+    /// Overwrites `len` bytes from `pos` with zeros, through the drive's queue. Later writes to
+    /// those blocks then need not wait for the file system's journal. The zeros may not be durable.
+    pub async fn write_zeros(&self, pos: u64, len: u64) -> io::Result<()> {
+        if !pos.is_multiple_of(ALIGNMENT as u64) || !len.is_multiple_of(ALIGNMENT as u64) {
+            return Err(unaligned("position or length"));
+        }
+        self.check_end(pos, len)?;
+
+        match &self.0 {
+            Opened::Plain(file) => file.write_zeros(pos, len).await,
+            Opened::Mirrored(file) => Box::pin(file.write_zeros(pos, len)).await,
+        }
+    }
+
     /// Announces that clients wait for small writes to this file. For a while, all other
     /// work on its drive makes room for them.
     pub fn expect_small_commits(&self, commit: SmallCommit) {
@@ -125,13 +139,17 @@ impl DirectFile {
             }
         }
         let len: u64 = bufs.iter().map(|b| b.len() as u64).sum();
+        self.check_end(pos, len).map(|()| len)
+    }
+
+    fn check_end(&self, pos: u64, len: u64) -> io::Result<()> {
         if pos.saturating_add(len) > self.len() {
             return Err(io::Error::new(
                 io::ErrorKind::InvalidInput,
                 format!("a write of {len} bytes at {pos} ends past {} bytes", self.len()),
             ));
         }
-        Ok(len)
+        Ok(())
     }
 
     /// Up to `len` bytes from `pos`, both multiples of [`ALIGNMENT`]; fewer only at the end.

@@ -74,6 +74,10 @@ impl DirectFile {
         &self.queue
     }
 
+    pub async fn write_zeros(&self, pos: u64, len: u64) -> io::Result<()> {
+        zero(&self.fd, &self.queue, pos, pos + len).await
+    }
+
     pub async fn write_durable(&self, pos: u64, bufs: Vec<Bytes>) -> io::Result<()> {
         let (shard, commit) = (Shard::current(), self.queue.begin_commit(&bufs));
         shard.writes.count();

@@ -40,6 +40,15 @@ impl DirectFile {
         self.handle.queue()
     }
 
+    pub async fn write_zeros(&self, mut pos: u64, len: u64) -> io::Result<()> {
+        let mut transfer = Transfer::write(Arc::clone(self.queue()), len);
+        while let Some(piece) = transfer.next_piece().await {
+            self.write_and_sync(pos, &[vec![0; piece].into()]).await?;
+            pos += piece as u64;
+        }
+        Ok(())
+    }
+
     pub async fn write_durable(&self, pos: u64, bufs: Vec<Bytes>) -> io::Result<()> {
         let (began, commit) = (Instant::now(), self.queue().begin_commit(&bufs));
         commit.end(self.write_and_sync(pos, &bufs).await.map(|()| began.elapsed()))

@@ -1,8 +1,9 @@
 //! Creates and deletes the files that the pool asks for, in a background task or in a writer that
 //! has run out of files.
 //!
-//! A released file is recycled by renaming it. Zeroing a new file and truncating an unneeded one
-//! both wait in the drive's queue, so commits continue meanwhile.
+//! A released file is recycled by renaming it. A second task zeroes the new file, and a writer never
+//! waits for that task. Zeros and truncations wait in the drive's queue, so commits continue
+//! meanwhile.
 
 use std::cell::{Cell, RefCell};
 use std::io;
@@ -15,7 +16,7 @@ use runtime::recorder::Timer;
 use runtime::sync::Notify;
 use runtime::task;
 
-use super::file_pool::{WalFile, file_path};
+use super::file_pool::{Preparation, WalFile, file_path};
 use super::{Wal, WalError, WalPosition};
 
 /// Pause before a file that could not be prepared (full disk) is tried again.
@@ -25,7 +26,9 @@ const PREPARE_RETRY: Duration = Duration::from_secs(1);
 const FREE_FILES_MIN: u64 = 8;
 
 /// Name of the file that is being zeroed; recovery ignores it.
-pub(super) const UNFINISHED_FILE: &str = "new.tmp";
+const NEW_FILE: &str = "new.tmp";
+/// Name of the file that is reserved if that one is needed during a write of zeros.
+const SUBSTITUTE_FILE: &str = "substitute.tmp";
 
 #[derive(Default)]
 pub(super) struct FileSupply {
@@ -34,9 +37,11 @@ pub(super) struct FileSupply {
     lacks_space: Cell<bool>,
     /// Notified when the background task has work.
     wanted: Rc<Notify>,
-    /// Notified when a preparation ends.
+    /// Notified when a write has made a piece of zeros due.
+    piece_due: Rc<Notify>,
+    /// Notified when a preparation or a piece of zeros ends.
     prepared: Notify,
-    supply_task: RefCell<Option<task::Task<()>>>,
+    tasks: RefCell<Vec<task::Task<()>>>,
 }
 
 impl FileSupply {
@@ -47,10 +52,35 @@ impl FileSupply {
 }
 
 impl Wal {
-    /// Starts the background task.
-    pub(super) fn keep_files_ready(self: &Rc<Self>) {
-        let supply_task = run_file_supply_loop(Rc::downgrade(self), Rc::clone(&self.supply.wanted));
-        self.supply.supply_task.replace(Some(task::spawn(task::Class::Latency, supply_task)));
+    /// Prepares the file that the first frame goes to, and starts the background tasks.
+    pub(super) async fn supply_files(self: &Rc<Self>) -> Result<(), WalError> {
+        remove_if_present(&self.dir.join(SUBSTITUTE_FILE)).await?;
+        let number = self.durable_end().file;
+        while self.state.borrow().pool.get(number).is_none() {
+            self.prepare_next_with_zeros().await?;
+        }
+        self.state.borrow_mut().pool.plan_ahead();
+
+        let supply = run_file_supply_loop(Rc::downgrade(self), Rc::clone(&self.supply.wanted));
+        let zeroing = run_zeroing_loop(Rc::downgrade(self), Rc::clone(&self.supply.piece_due));
+        self.supply.tasks.replace(vec![
+            task::spawn(task::Class::Latency, supply),
+            task::spawn(task::Class::Latency, zeroing),
+        ]);
+        Ok(())
+    }
+
+    /// Starts the work that a completed write of `bytes` calls for.
+    pub(super) fn follow_write(&self, bytes: u64) {
+        let pool = &mut self.state.borrow_mut().pool;
+        pool.count_write(bytes);
+
+        if pool.has_slow_files() || pool.is_next_file_late() {
+            self.supply.wake();
+        }
+        if pool.is_piece_due() {
+            self.supply.piece_due.notify_one();
+        }
     }
 
     /// Releases the frames before `position`, once a checkpoint that replays from there is durable.
@@ -71,18 +101,37 @@ impl Wal {
         self.supply.wake();
     }
 
-    /// Waits until the planned files are ready and surplus files are deleted; for a clean shutdown.
+    /// Waits until the planned files are ready and surplus files are deleted.
     pub async fn settle(&self) -> Result<(), WalError> {
         loop {
-            if self.supply.preparing.get() {
+            if self.supply.preparing.get() || self.state.borrow().pool.is_zeroing() {
                 self.supply.prepared.notified().await;
                 continue;
             }
             self.state.borrow_mut().pool.delete_surplus();
-            if !self.prepare_next().await? {
+            let has_worked = self.prepare_next_with_zeros().await?;
+            if !has_worked && !self.state.borrow().pool.is_zeroing() {
                 return Ok(());
             }
         }
+    }
+
+    /// Like [`Wal::prepare_next`], but zeroes a new file without waiting for writes.
+    async fn prepare_next_with_zeros(&self) -> Result<bool, WalError> {
+        if !self.state.borrow().pool.has_zeros_left() {
+            return self.prepare_next().await;
+        }
+
+        let piece = self.state.borrow_mut().pool.begin_piece();
+        let written = piece.write().await;
+        self.end_piece(written).map(|()| true)
+    }
+
+    fn end_piece(&self, written: io::Result<()>) -> Result<(), WalError> {
+        self.state.borrow_mut().pool.end_piece(written.is_ok());
+        self.supply.prepared.notify_waiters();
+        self.supply.wake();
+        written.map_err(WalError::io("zero", &self.dir.join(NEW_FILE)))
     }
 
     /// Returns the open file with this number, preparing it here unless the background task is
@@ -124,12 +173,12 @@ impl Wal {
 
     /// Bytes of the files that are kept for reuse or wait to be deleted.
     pub fn spare_bytes(&self) -> u64 {
-        self.state.borrow().pool.spare_bytes()
+        self.state.borrow().pool.spares.bytes()
     }
 
     /// Deletes queued files, then works on the first missing planned file or else on a surplus
     /// file. Returns `false` if there is neither.
-    pub(super) async fn prepare_next(&self) -> Result<bool, WalError> {
+    async fn prepare_next(&self) -> Result<bool, WalError> {
         let prepared = self.prepare_one().await;
         self.supply.lacks_space.set(prepared.as_ref().is_err_and(WalError::is_disk_full));
         prepared
@@ -147,24 +196,41 @@ impl Wal {
         let Some(preparation) = preparation else {
             return Ok(self.truncate_surplus().await);
         };
-        let recycled = preparation.recycled.is_some();
-        let file = match preparation.recycled {
-            Some(file) => file,
-            None => self.create_file(preparation.bytes).await?,
-        };
-        let path = file_path(&self.dir, preparation.number);
+
+        match preparation {
+            Preparation::Recycle { number, file } => {
+                self.add_to_stream(number, file).await?;
+                self.state.borrow_mut().stats.files_recycled += 1;
+            }
+            Preparation::Reserve { bytes } => {
+                let file = self.reserve_file(NEW_FILE, bytes).await?;
+                self.state.borrow_mut().pool.add_new_file(file);
+            }
+            Preparation::Finish { number, file } => {
+                self.add_to_stream(number, file).await?;
+                self.state.borrow_mut().stats.files_created += 1;
+            }
+            Preparation::Substitute { number, bytes } => {
+                let file = self.reserve_file(SUBSTITUTE_FILE, bytes).await?;
+                self.add_to_stream(number, file).await?;
+                self.state.borrow_mut().stats.files_created += 1;
+            }
+        }
+        Ok(true)
+    }
+
+    async fn add_to_stream(&self, number: u64, file: WalFile) -> Result<(), WalError> {
+        let path = file_path(&self.dir, number);
         fs::rename(&file.path, &path).await.map_err(WalError::io("rename", &file.path))?;
         fs::sync_dir(&self.dir).await.map_err(WalError::io("sync", &self.dir))?;
-        let mut state = self.state.borrow_mut();
-        state.pool.supply(preparation.number, WalFile { path, ..file });
-        state.stats.files_recycled += u64::from(recycled);
-        state.stats.files_created += u64::from(!recycled);
-        Ok(true)
+
+        self.state.borrow_mut().pool.supply(number, WalFile { path, ..file });
+        Ok(())
     }
 
     async fn delete_queued(&self) -> Result<(), WalError> {
         loop {
-            let to_delete = self.state.borrow_mut().pool.next_to_delete();
+            let to_delete = self.state.borrow_mut().pool.spares.next_to_delete();
             let Some(file) = to_delete else { return Ok(()) };
             drop(file.handle);
             fs::remove_file(&file.path).await.map_err(WalError::io("delete", &file.path))?;
@@ -181,27 +247,20 @@ impl Wal {
         let truncated = truncate.await;
         timer.stop(0);
         match truncated {
-            Ok(left) if left > 0 => self.state.borrow_mut().pool.keep_rest(file.path, left),
-            _ => self.state.borrow_mut().pool.schedule_deletion(file),
+            Ok(left) if left > 0 => self.state.borrow_mut().pool.spares.keep_rest(file.path, left),
+            _ => self.state.borrow_mut().pool.spares.schedule_deletion(file),
         }
         true
     }
 
-    /// A new file that reads as zeros, under a temporary name.
-    async fn create_file(&self, bytes: u64) -> Result<WalFile, WalError> {
-        let path = self.dir.join(UNFINISHED_FILE);
-        self.prepare_new_file(&path, bytes).await?;
-        let is_unwritten = self.state.borrow().pool.has_large_writes();
-        let created = if is_unwritten {
-            DirectFile::allocate(&path, bytes, self.options.backend).await
-        } else {
-            let timer = Timer::background("zeroing a WAL file");
-            DirectFile::open(&path, bytes, self.options.backend)
-                .await
-                .inspect(|_| _ = timer.stop(bytes))
-        };
-        match created {
-            Ok(file) => Ok(WalFile::open(path, file, is_unwritten)),
+    /// An unwritten file that reads as zeros, under a temporary name.
+    async fn reserve_file(&self, name: &str, bytes: u64) -> Result<WalFile, WalError> {
+        let path = self.dir.join(name);
+        remove_if_present(&path).await?;
+        self.check_space(&path, bytes).await?;
+
+        match DirectFile::allocate(&path, bytes, self.options.backend).await {
+            Ok(file) => Ok(WalFile::open(path, file, true)),
             Err(error) => {
                 // A partial file on a full disk would take the last free bytes from the rest of the
                 // node.
@@ -211,11 +270,8 @@ impl Wal {
         }
     }
 
-    /// Removes any file at `path`, and checks that the disk has space for `bytes`.
-    async fn prepare_new_file(&self, path: &Path, bytes: u64) -> Result<(), WalError> {
-        if fs::exists(path).await.map_err(WalError::io("stat", path))? {
-            fs::remove_file(path).await.map_err(WalError::io("delete", path))?;
-        }
+    /// Checks that the disk has space for `bytes` at `path`.
+    async fn check_space(&self, path: &Path, bytes: u64) -> Result<(), WalError> {
         let is_short = async || {
             let space = fs::disk_space(&self.dir).await;
             space
@@ -232,6 +288,39 @@ impl Wal {
             return Err(WalError::io("create", path)(io::ErrorKind::StorageFull.into()));
         }
         Ok(())
+    }
+}
+
+/// Removes the files of a stream in `dir` that have not joined it.
+pub(super) async fn remove_unfinished_files(dir: &Path) -> Result<(), WalError> {
+    remove_if_present(&dir.join(NEW_FILE)).await?;
+    remove_if_present(&dir.join(SUBSTITUTE_FILE)).await
+}
+
+pub(super) async fn remove_if_present(path: &Path) -> Result<(), WalError> {
+    if fs::exists(path).await.map_err(WalError::io("stat", path))? {
+        fs::remove_file(path).await.map_err(WalError::io("delete", path))?;
+    }
+    Ok(())
+}
+
+/// Writes the pieces of zeros that become due, until the stream is dropped.
+async fn run_zeroing_loop(wal: Weak<Wal>, piece_due: Rc<Notify>) {
+    loop {
+        piece_due.notified().await;
+        let Some(strong) = wal.upgrade() else { return };
+        if !strong.state.borrow().pool.is_piece_due() {
+            continue;
+        }
+        let piece = strong.state.borrow_mut().pool.begin_piece();
+        drop(strong);
+
+        let written = piece.write().await;
+        let Some(ended) = wal.upgrade().map(|wal| wal.end_piece(written)) else { return };
+        if let Err(error) = ended {
+            tracing::warn!(%error, "failed to zero a new WAL file; will retry");
+            runtime::time::sleep(PREPARE_RETRY).await;
+        }
     }
 }
 

@@ -18,13 +18,16 @@
 mod copy;
 mod error;
 mod file_pool;
+mod file_sizes;
 mod file_supply;
 mod frame;
 mod frame_builder;
+mod new_file;
 mod options;
 mod position;
 mod reader;
 mod shrink;
+mod spare_files;
 mod staged_frames;
 mod staging;
 mod starts;

@@ -9,13 +9,13 @@ use super::FRAME_ALIGNMENT;
 pub struct WalOptions {
     /// The runtime backend that performs the durable writes.
     pub backend: WriteBackend,
-    /// Size of a file once the stream has grown. A larger frame gets a file of its own size.
+    /// Size of a file under a heavy load. A larger frame gets a file of its own size.
     pub file_bytes: u64,
-    /// Size of the first file. Each new file doubles until `file_bytes`, so that a node that
+    /// Size of the first file, and the step in which later ones grow with the load. A node that
     /// writes little starts at once and stays small.
     pub first_file_bytes: u64,
-    /// Released files kept for recycling in addition to the prepared one; more are deleted. Should
-    /// cover what one checkpoint frees under load, or new files are needed after each
+    /// Released files are kept for recycling up to this many times `file_bytes`; more are deleted.
+    /// Should cover what one checkpoint frees under load, or new files are needed after each
     /// checkpoint.
     pub spare_files_max: usize,
 }

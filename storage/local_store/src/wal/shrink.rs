@@ -5,13 +5,10 @@
 //! blocks. Only bytes that hold no needed frame are removed, so a crash at any point leaves the
 //! same log.
 
-use std::io;
-use std::path::Path;
-
 use runtime::fs::{self, File, OpenOptions};
 
 use super::file_pool::file_path;
-use super::file_supply::UNFINISHED_FILE;
+use super::file_supply::{remove_if_present, remove_unfinished_files};
 use super::{WalError, WalPosition, WalReader};
 
 /// Free space that startup needs for the stream's identity file, with a wide margin.
@@ -27,7 +24,8 @@ impl WalReader {
         self.free_start_bytes().await
     }
 
-    /// On a full disk, frees the space for startup by truncating the unused end of a WAL file.
+    /// On a full disk, frees the space for startup by truncating the unused end of a WAL file, or
+    /// else by deleting the unfinished ones.
     async fn free_start_bytes(&mut self) -> Result<(), WalError> {
         if !self.is_a_copy_full().await {
             return Ok(());
@@ -41,7 +39,7 @@ impl WalReader {
                 return self.truncate(number, bytes - START_BYTES).await;
             }
         }
-        Ok(())
+        remove_unfinished_files(&self.dir).await
     }
 
     /// A mirror would drop a copy in which a write finds no space.
@@ -64,11 +62,11 @@ impl WalReader {
         }
         // This includes the name of the checkpoint that released the older files.
         self.make_durable().await?;
-        remove(&self.dir.join(UNFINISHED_FILE)).await?;
+        remove_unfinished_files(&self.dir).await?;
         let end = self.next;
         for number in oversized {
             if number < self.from.file || number > end.file + 1 {
-                remove(&file_path(&self.dir, number)).await?;
+                remove_if_present(&file_path(&self.dir, number)).await?;
                 self.files.remove(&number);
             } else if number == end.file {
                 self.truncate(number, end.offset + file_bytes).await?;
@@ -102,12 +100,5 @@ impl WalReader {
         truncated.await.map_err(WalError::io("truncate", &path))?;
         self.files.insert(number, bytes);
         Ok(())
-    }
-}
-
-async fn remove(path: &Path) -> Result<(), WalError> {
-    match fs::remove_file(path).await {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
-        removed => removed.map_err(WalError::io("delete", path)),
     }
 }

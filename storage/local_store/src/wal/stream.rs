@@ -20,6 +20,7 @@ use runtime::task;
 use super::file_pool::{FilePool, WalFile, file_number, file_path};
 use super::file_supply::FileSupply;
 use super::frame::{FRAME_ALIGNMENT, FrameHeader, HEADER_BYTES};
+use super::new_file::counts_as_unwritten;
 use super::reader::WalReader;
 use super::staging::Staging;
 use super::starts::Starts;
@@ -97,11 +98,7 @@ impl Wal {
             write_observer: OnceCell::new(),
             staging,
         });
-        while wal.state.borrow().pool.get(reader.next.file).is_none() {
-            wal.prepare_next().await?;
-        }
-        wal.state.borrow_mut().pool.plan_ahead();
-        wal.keep_files_ready();
+        wal.supply_files().await?;
         Ok(wal)
     }
 
@@ -117,16 +114,16 @@ impl Wal {
         let mut pool = FilePool::new(options.clone(), end.file, end.offset);
         for (&number, &bytes) in &reader.files {
             let path = file_path(&reader.dir, number);
-            if number < reader.from.file && bytes != options.file_bytes {
-                // The file will not be reused, and a crash during truncation may have left any
-                // length.
-                pool.keep_rest(path, bytes);
+            // A crash during the truncation of a released file may have left any length.
+            let is_reusable = bytes.is_multiple_of(FRAME_ALIGNMENT as u64)
+                && (options.first_file_bytes..=options.file_bytes).contains(&bytes);
+            if number < reader.from.file && !is_reusable {
+                pool.spares.keep_rest(path, bytes);
                 continue;
             }
             let handle = DirectFile::open(&path, bytes, options.backend).await;
             let handle = handle.map_err(WalError::io("open", &path))?;
-            // A full file may end in a gap, where the next frame did not fit.
-            let is_unwritten = number >= end.file && handle.written_len().await < bytes - bytes / 4;
+            let is_unwritten = counts_as_unwritten(handle.written_len().await, bytes);
             pool.adopt(number, WalFile::open(path, handle, is_unwritten), reader.from.file);
         }
         Ok(pool)
@@ -295,10 +292,9 @@ impl Wal {
         state.stats.writes += 1;
         state.stats.frames += end.sequence - begin.sequence;
         state.stats.written_bytes += bytes;
-        state.pool.count_write(bytes);
-        if state.pool.has_slow_files() {
-            self.supply.wake();
-        }
+        drop(state);
+
+        self.follow_write(bytes);
         Ok(())
     }
 

@@ -246,6 +246,12 @@ impl MirroredFile {
         self.mirror.on_all(write, drop).await
     }
 
+    pub async fn write_zeros(&self, pos: u64, len: u64) -> io::Result<()> {
+        let write =
+            |it: Rc<Member>, _| async move { self.direct(&it)?.write_zeros(pos, len).await };
+        self.mirror.on_all(write, drop).await
+    }
+
     pub async fn read_direct(&self, pos: u64, len: usize) -> io::Result<AlignedBuf> {
         self.mirror.on_any(|it| async move { self.direct(&it)?.read_at(pos, len).await }).await
     }
