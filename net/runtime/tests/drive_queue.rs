@@ -103,6 +103,27 @@ fn small_commits_stay_fast_beside_readers_that_keep_most_of_their_rate() {
 }
 
 #[test]
+fn commits_that_are_slow_for_another_reason_leave_readers_their_rate() {
+    on_a_drive(|node| async move {
+        let (wal, file) = (open_wal().await, file_of("/log", 2 * MIB).await);
+        node.with_disk(|disk| disk.faults_mut().bytes_per_second = Some(20 * BYTES_PER_SECOND));
+        commit(&wal, 100, true).await;
+        let _reader = task::spawn(Class::Latency, run_read_loop(file));
+
+        // Reads do not sync, so only the commits become slow.
+        for _ in 0..100 {
+            for sync in [SYNC, 10 * SYNC] {
+                node.with_disk(|disk| disk.faults_mut().sync = sync..sync + SYNC / 10);
+                commit(&wal, 1, true).await;
+            }
+        }
+
+        let budget_bytes = drive_stats()[0].budget_bytes;
+        assert!(budget_bytes > MIB as u64 / 2, "{budget_bytes}");
+    });
+}
+
+#[test]
 fn every_class_gets_its_share_and_background_tasks_are_upkeep() {
     on_a_drive(|_| async {
         let (wal, file) = (open_wal().await, file_of("/log", 2 * MIB).await);

@@ -9,6 +9,7 @@
 
 use std::time::Duration;
 
+use super::throughput::Throughput;
 use crate::time::Instant;
 
 /// The budget without small commits: 10 ms of a drive with 3 GB/s.
@@ -27,6 +28,8 @@ const FLOOR_MIN: Duration = Duration::from_micros(25);
 /// More hits in a row show that the budget is far too small. One fast commit shows nothing: it may
 /// have fallen between two pieces.
 const HITS_SETTLED_MAX: u32 = 64;
+/// Work that the drive completes in this many floors cannot make a commit miss the goal.
+const HARMLESS_FLOORS: u32 = 2;
 /// See [`Budget::goal`].
 const ALLOWANCE_MAX: Duration = Duration::from_millis(1);
 
@@ -50,6 +53,7 @@ pub(super) enum Contention {
 }
 
 pub(super) struct Budget {
+    pub throughput: Throughput,
     limited_bytes: u64,
     /// `None` while the budget is open.
     limited_until: Option<Instant>,
@@ -64,6 +68,7 @@ pub(super) struct Budget {
 impl Default for Budget {
     fn default() -> Budget {
         Budget {
+            throughput: Throughput::default(),
             limited_bytes: INITIAL_BYTES,
             limited_until: None,
             floor: None,
@@ -145,6 +150,9 @@ impl Budget {
             // The drive itself has become slower, or another program uses it.
             *floor += *floor / 16;
         }
+
+        let harmless_bytes = self.throughput.bytes_in(*floor * HARMLESS_FLOORS);
+        self.limited_bytes = self.limited_bytes.max(harmless_bytes).min(OPEN_BYTES);
     }
 
     /// A client also waits for the network and the CPU, so on a fast drive a commit may take more

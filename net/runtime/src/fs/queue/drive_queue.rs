@@ -50,9 +50,10 @@ struct State {
 
 impl State {
     fn release(&mut self, ticket: Ticket) {
-        if self.scheduler.release(ticket) {
-            self.last_piece_end = Some(Instant::now());
-        }
+        let Some(bytes) = self.scheduler.release(ticket) else { return };
+        let now = Instant::now();
+        self.last_piece_end = Some(now);
+        self.budget.throughput.piece_ended(now, bytes, self.scheduler.is_idle());
     }
 }
 
@@ -228,6 +229,10 @@ impl DriveQueue {
 fn dispatch(mut state: MutexGuard<'_, State>) {
     let budget = state.budget.bytes();
     let wakers = state.scheduler.dispatch(budget);
+    if !state.scheduler.is_idle() {
+        state.budget.throughput.piece_began(Instant::now());
+    }
+
     drop(state);
     wakers.into_iter().for_each(Waker::wake);
 }

@@ -9,6 +9,7 @@
 //! |---|---|
 //! | `class.rs` | the classes of work, and how an operation gets one |
 //! | `budget.rs` | how many bytes may be in flight |
+//! | `throughput.rs` | how fast the drive completes them |
 //! | `scheduler.rs` | which waiting operation is next |
 //! | `drive_queue.rs` | the lock around both, which all shards share |
 //! | `transfer.rs` | one operation, from its first piece to its last |
@@ -17,6 +18,7 @@ mod budget;
 mod class;
 mod drive_queue;
 mod scheduler;
+mod throughput;
 mod transfer;
 
 pub use budget::SmallCommit;

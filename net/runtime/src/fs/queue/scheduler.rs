@@ -91,14 +91,14 @@ impl Scheduler {
         None
     }
 
-    /// Ends a piece, or withdraws one that still waits. Returns whether it had been granted.
-    pub fn release(&mut self, ticket: Ticket) -> bool {
+    /// Ends a piece, or withdraws one that still waits. Returns its size if it had been granted.
+    pub fn release(&mut self, ticket: Ticket) -> Option<u64> {
         let granted = self.granted.remove(&ticket.number);
         match &granted {
             Some(granted) => self.cost_in_flight -= granted.cost,
             None => _ = self.classes[ticket.class as usize].waiting.remove(&ticket.number),
         }
-        granted.is_some()
+        granted.map(|granted| granted.bytes)
     }
 
     /// Grants what fits into `budget`, and returns the tasks to wake.
