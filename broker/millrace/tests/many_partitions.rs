@@ -22,6 +22,22 @@ fn descriptors(node: &Node) -> usize {
 }
 
 #[test]
+fn the_table_of_descriptors_does_not_grow_while_a_node_serves() {
+    let data = tempfile::tempdir().unwrap();
+    let node = Node::start(data.path(), 1, &[]);
+    let slots = status(&node, "FDSize:");
+
+    let _connections = Vec::from_iter((0..300).map(|_| {
+        let mut client = node.client();
+        client.cluster_id().expect("the node responds");
+        client
+    }));
+
+    assert!(descriptors(&node) > 300);
+    assert_eq!(status(&node, "FDSize:"), slots);
+}
+
+#[test]
 fn ten_thousand_idle_partitions_take_little_memory_and_no_descriptor() {
     let data = tempfile::tempdir().unwrap();
     let node = Node::start(data.path(), 2, &[]);

@@ -194,6 +194,15 @@ impl<M: Send + 'static> Mailbox<M> {
     }
 }
 
+/// Grows the process's table of descriptors to its limit. Call it before the first thread starts.
+///
+/// The kernel doubles that table on demand. With several threads, the call that opens a file or
+/// accepts a connection then sleeps for a grace period of RCU, which holds a shard for 5 to 15 ms.
+pub fn reserve_descriptors() {
+    #[cfg(not(simulation))]
+    world::limits::reserve_descriptors();
+}
+
 /// Runs `main` on every shard and blocks until all of them have returned.
 ///
 /// All executors are up before the first `main` runs, so either all shards start or none. A panic

@@ -124,6 +124,9 @@ fn run_loaded(loaded: Result<(NodeConfig, Vec<String>), String>) -> i32 {
         Ok(parsed) => parsed,
         Err(message) => return report_failure(&message),
     };
+
+    // Logging starts the first thread.
+    runtime::shards::reserve_descriptors();
     if let Err(e) = logs::install(config.log_format, &config.log_level) {
         return report_failure(&e);
     }

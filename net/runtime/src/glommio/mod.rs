@@ -40,7 +40,7 @@ mod io_uring_probe;
 #[path = "../linux/launch.rs"]
 mod launch;
 #[path = "../linux/limits.rs"]
-mod limits;
+pub mod limits;
 #[path = "../linux/mailbox.rs"]
 pub mod mailbox;
 #[path = "../linux/mapped_prefix.rs"]

@@ -2,6 +2,9 @@
 
 use crate::shards::StartError;
 
+/// Their table takes 1 MiB of the kernel's memory.
+const RESERVED_DESCRIPTORS_MAX: u64 = 1 << 17;
+
 /// Raises the soft limits of descriptors and locked memory to the hard ones, and makes a write
 /// beyond `RLIMIT_FSIZE` fail with `EFBIG` instead of killing the process. An embedded node
 /// accepts the limits of its program.
@@ -18,6 +21,20 @@ pub(super) fn prepare(descriptors_min: u64) -> Result<(), StartError> {
             Err(StartError::NofileTooLow { limit, needed: descriptors_min })
         }
         _ => Ok(()),
+    }
+}
+
+pub fn reserve_descriptors() {
+    raise(libc::RLIMIT_NOFILE);
+    let count = get_limit(libc::RLIMIT_NOFILE).rlim_cur.min(RESERVED_DESCRIPTORS_MAX);
+
+    // The table grows to hold the highest descriptor, and never shrinks.
+    // SAFETY: the calls take plain integers, and close only the descriptor that they have made.
+    unsafe {
+        let last = libc::fcntl(libc::STDERR_FILENO, libc::F_DUPFD_CLOEXEC, count as i32 - 1);
+        if last >= 0 {
+            libc::close(last);
+        }
     }
 }
 

@@ -36,7 +36,7 @@ pub mod gather;
 mod io_threads;
 mod io_uring_probe;
 mod launch;
-mod limits;
+pub mod limits;
 mod mapped_prefix;
 mod page_cache;
 mod queue;
