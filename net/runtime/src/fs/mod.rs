@@ -43,5 +43,5 @@ pub use queue::{
 };
 pub use slab::SLAB_BYTES;
 #[cfg(not(simulation))]
-pub(crate) use slab::{Mapping, with_free_slabs};
+pub(crate) use slab::{Mapping, slabs_taken, with_free_slabs};
 pub use slab_remainders::SlabRemainders;

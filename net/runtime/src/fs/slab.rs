@@ -7,7 +7,7 @@
 //! Invariant: a slab returns to the thread that allocated it, whichever thread drops it. Only
 //! [`crate::memory`] and the end of that thread unmap it.
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::ptr::NonNull;
 use std::sync::mpsc::{Receiver, Sender, channel};
 
@@ -18,6 +18,7 @@ const HUGE_PAGE: usize = 2 << 20;
 
 thread_local! {
     static FREE_LIST: RefCell<Vec<Mapping>> = const { RefCell::new(Vec::new()) };
+    static TAKEN: Cell<usize> = const { Cell::new(0) };
     static RETURNED: (Sender<Mapping>, Receiver<Mapping>) = channel();
 }
 
@@ -29,6 +30,12 @@ pub(crate) fn with_free_slabs<R>(access: impl FnOnce(&mut Vec<Mapping>) -> R) ->
     })
 }
 
+/// How many slabs this thread has taken since it started.
+#[cfg(not(simulation))]
+pub(crate) fn slabs_taken() -> usize {
+    TAKEN.get()
+}
+
 /// Memory of [`SLAB_BYTES`]; not cleared.
 pub(super) struct Slab {
     mapping: Option<Mapping>,
@@ -37,6 +44,7 @@ pub(super) struct Slab {
 
 impl Slab {
     pub fn new() -> Slab {
+        TAKEN.set(TAKEN.get() + 1);
         let mapping = with_free_slabs(Vec::pop).unwrap_or_else(Mapping::new);
         Slab { mapping: Some(mapping), origin: RETURNED.with(|(origin, _)| origin.clone()) }
     }

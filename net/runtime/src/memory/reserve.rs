@@ -8,7 +8,7 @@ use std::cell::Cell;
 
 use super::heap::{FreeBlock, keep_freed_memory};
 use super::process::{has_small_footprint, owns_process, resident_bytes};
-use crate::fs::{Mapping, SLAB_BYTES, with_free_slabs};
+use crate::fs::{Mapping, SLAB_BYTES, slabs_taken, with_free_slabs};
 use crate::sync::Semaphore;
 use crate::task::{Class, compute, compute_urgent, spawn};
 
@@ -43,10 +43,20 @@ fn start_refill(cache_bytes: usize) {
     UNCHECKED_BYTES.set(0);
     if has_reserve() && !IS_REFILLING.replace(true) {
         let refill = async move {
-            fill(1, SLAB_RESERVE.min(cache_bytes / HEAP_RESERVE_BYTES)).await;
+            fill_heap(1, HEAP_RESERVE_BYTES.min(2 * cache_bytes)).await;
+            fill_slabs(slab_reserve(cache_bytes, slabs_taken())).await;
             IS_REFILLING.set(false);
         };
         spawn(Class::Latency, refill).detach();
+    }
+}
+
+/// The free slabs that a shard keeps. The copies of its flushes need one slab, which they never
+/// give up. Only a shard that has taken more has large batches, and will take further ones.
+fn slab_reserve(cache_bytes: usize, slabs_taken: usize) -> usize {
+    match slabs_taken {
+        0 => usize::from(cache_bytes >= SLAB_BYTES),
+        _ => SLAB_RESERVE.min(slabs_taken - 1),
     }
 }
 
@@ -54,7 +64,8 @@ fn start_refill(cache_bytes: usize) {
 pub async fn touch(bytes: usize) {
     if bytes > 0 && has_reserve() {
         // A frame on the heap has room to grow, which the cache does not count.
-        fill(2 * bytes.div_ceil(HEAP_RESERVE_BYTES), bytes.div_ceil(SLAB_BYTES)).await;
+        fill_heap(2 * bytes.div_ceil(HEAP_RESERVE_BYTES), HEAP_RESERVE_BYTES).await;
+        fill_slabs(bytes.div_ceil(SLAB_BYTES)).await;
     }
 }
 
@@ -70,14 +81,17 @@ pub async fn wait_for_slab() {
     }
 }
 
-async fn fill(heap_blocks: usize, slabs: usize) {
+async fn fill_heap(blocks: usize, block_bytes: usize) {
     keep_freed_memory(HEAP_RESERVE_BYTES);
-    let blocks = Vec::from_iter((0..heap_blocks).map(|_| FreeBlock::take(HEAP_RESERVE_BYTES)));
+    let blocks = Vec::from_iter((0..blocks).map(|_| FreeBlock::take(block_bytes)));
     // The blocks are freed first, or the shard would meanwhile allocate the memory beyond them.
     let missing = Vec::from_iter(blocks.into_iter().filter_map(|block| block.pages().missing()));
     for pages in missing {
         compute(|| pages.populate()).await;
     }
+}
+
+async fn fill_slabs(slabs: usize) {
     for _ in with_free_slabs(|free| free.len())..slabs {
         let slab = compute(Mapping::touched).await;
         with_free_slabs(|free| free.insert(0, slab));
@@ -111,6 +125,13 @@ pub async fn release(heap_bytes_max: usize) {
 #[cfg(all(test, target_env = "gnu"))]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_a_shard_with_large_batches_keeps_more_slabs_than_its_flushes_need() {
+        let reserves = |cache_bytes| [0, 1, 2, 3, 9].map(|taken| slab_reserve(cache_bytes, taken));
+        assert_eq!(reserves(SLAB_BYTES / 2)[..2], [0, 0]);
+        assert_eq!(reserves(9 * SLAB_BYTES), [1, 0, 1, 2, 2]);
+    }
 
     #[test]
     fn touched_slabs_stay_until_they_are_released() {
