@@ -49,6 +49,8 @@ pub struct TailCache {
     bytes: usize,
     flushed_bytes: usize,
     empty_end: i64,
+    /// The first offset that was evicted to make room.
+    evicted_from: Option<i64>,
 }
 
 impl TailCache {
@@ -80,6 +82,11 @@ impl TailCache {
     /// First offset held; absent when empty.
     pub fn start(&self) -> Option<i64> {
         self.batches.front().map(|b| b.base_offset)
+    }
+
+    /// Whether `offset`, which precedes the cache, was once in it and had to make room.
+    pub fn has_evicted(&self, offset: i64) -> bool {
+        self.evicted_from.is_some_and(|from| from <= offset)
     }
 
     /// Bytes held.
@@ -187,6 +194,10 @@ impl TailCache {
         while freed < bytes && count < self.flushed {
             freed += cached_bytes(self.batches[count].bytes.len());
             count += 1;
+        }
+
+        if count > 0 && self.evicted_from.is_none() {
+            self.evicted_from = self.start();
         }
         self.drop_oldest(count)
     }

@@ -186,7 +186,8 @@ impl ReplicaShard {
         wal.observe_writes(move |took| metrics.wal_sync.record(took));
         let raft = RaftShard::new(options, wal.clone());
         let log_store = log_store(&node);
-        log_store.read_cache.set_capacity(node.memory.read_cache_bytes_min());
+        let read_cache_bytes = node.memory.read_cache_bytes_min();
+        log_store.read_cache.capacity.set_limits(read_cache_bytes, read_cache_bytes);
         supply_proofs(&log_store, &shard, &images);
         let maintenance = Maintenance::new();
         let traffic = Rc::new(TrafficCounters::default());

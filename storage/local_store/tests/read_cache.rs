@@ -17,7 +17,7 @@ const SIZES: [usize; 8] = [10, 300_000, 10, 70_000, 262_070, 10, 600_000, 10];
 
 fn store(capacity: usize) -> Rc<LogStore> {
     let store = LogStore::new(LogStoreOptions::default());
-    store.read_cache.set_capacity(capacity);
+    store.read_cache.capacity.set_limits(capacity, capacity);
     store
 }
 
@@ -82,6 +82,24 @@ fn a_read_fills_its_limits_whatever_earlier_reads_have_cached() {
                 assert!(store.read_cache.bytes() <= capacity);
             }
         }
+    });
+}
+
+#[test]
+fn a_scan_stays_within_the_base_and_a_repeated_one_grows_the_cache() {
+    runtime::block_on(async {
+        let scratch = Scratch::new();
+        let store = store(0);
+        store.read_cache.capacity.set_limits(2 * MIB, 64 * MIB);
+        let dir = scratch.path().join("t-0");
+        let (log, model) = written(&store, &dir, LogConfig::default(), &[100_000; 100]).await;
+
+        assert!(consume(&log, MIB / 4).await == (model.from(0), false));
+        assert_eq!(store.read_cache.capacity.bytes(), 2 * MIB);
+
+        assert!(consume(&log, MIB / 4).await == (model.from(0), false));
+        assert!(store.read_cache.capacity.bytes() < 2 * MIB + log.bytes() as usize);
+        assert!(consume(&log, MIB / 4).await == (model.from(0), true));
     });
 }
 

@@ -18,7 +18,7 @@ use crate::metrics::NodeMetrics;
 pub struct MemoryBudget {
     total_bytes: usize,
     source: BudgetSource,
-    shards: usize,
+    pub(super) shards: usize,
     reserved: [Arc<AtomicUsize>; MemoryShare::ALL.len()],
     largest_batch_bytes: AtomicUsize,
 }

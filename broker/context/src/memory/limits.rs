@@ -31,6 +31,10 @@ const CONNECTIONS_MIN: usize = 1_100;
 const SHARED_MEMORY_BYTES_MAX: usize = 256 * 516 * KIB;
 /// The most memory of a peer's or an HTTP client's connection before its login.
 const HANDSHAKE_BYTES: usize = 256 * KIB;
+/// The caches of one kind fill this much on a node, even if no reader misses anything.
+const CACHE_BASE_BYTES: usize = 512 * MIB;
+/// A shard's part of that is enough for one flush, or for the reads in flight.
+const SHARD_CACHE_BASE_BYTES_MIN: usize = 32 * MIB;
 /// A batch may expand to this size even if a shard's share of memory is smaller.
 const EXPANSION_BYTES_MIN: usize = 32 << 20;
 
@@ -132,14 +136,29 @@ impl MemoryBudget {
         }
     }
 
-    /// The size to which a flush shrinks a shard's tail caches. By default that is the share, less
+    /// The size up to which a shard's cache grows without misses.
+    fn cache_base_bytes(&self) -> usize {
+        (CACHE_BASE_BYTES / self.shards).max(SHARD_CACHE_BASE_BYTES_MIN)
+    }
+
+    /// The size to which a flush shrinks a shard's tail caches, until readers miss what it evicts.
+    /// A cache that is touched in advance, or has a configured size, is used in full.
+    pub fn flushed_cache_base_bytes(&self, config: &NodeConfig) -> usize {
+        let bytes_max = self.flushed_cache_bytes_max(config);
+        if has_fixed_tail_cache(config) {
+            return bytes_max;
+        }
+
+        // The rest is for the batches that arrive before the next flush.
+        bytes_max.min(self.cache_base_bytes() / 4 * 3)
+    }
+
+    /// The limit on the growth of a shard's flushed tail caches. By default that is the share, less
     /// the room for unflushed batches, which on a follower may exceed their limit. With the latency
     /// tuning the caches stay within the memory that was touched.
     pub fn flushed_cache_bytes_max(&self, config: &NodeConfig) -> usize {
         let half = config.tail_cache_bytes / 2;
-        match config.is_tuned_for_latency
-            || config.values.set_value("millrace.tail.cache.bytes").is_some()
-        {
+        match has_fixed_tail_cache(config) {
             true => half,
             false => self.shard_bytes(MemoryShare::TailCache).saturating_sub(3 * half).max(half),
         }
@@ -147,10 +166,11 @@ impl MemoryBudget {
 
     /// The capacity that a shard's read cache always has: room for the reads in flight.
     pub fn read_cache_bytes_min(&self) -> usize {
-        (self.per_shard_bytes() / if self.is_tight() { 32 } else { 8 }).min(128 * MIB)
+        let fitting = self.per_shard_bytes() / if self.is_tight() { 32 } else { 8 };
+        fitting.min(128 * MIB).min(self.cache_base_bytes())
     }
 
-    /// The capacity of a shard's read cache while the rest of the node has `other_bytes` resident.
+    /// The limit on a shard's read cache while the rest of the node has `other_bytes` resident.
     /// The caches take up to a quarter of the budget, out of what is unused below three quarters.
     pub fn read_cache_bytes_max(&self, config: &NodeConfig, other_bytes: usize) -> usize {
         let used_sixteenths = other_bytes.div_ceil(self.total_bytes().div_ceil(16));
@@ -240,6 +260,10 @@ impl MemoryBudget {
     }
 }
 
+fn has_fixed_tail_cache(config: &NodeConfig) -> bool {
+    config.is_tuned_for_latency || config.values.set_value("millrace.tail.cache.bytes").is_some()
+}
+
 #[cfg(test)]
 mod tests {
     use std::collections::BTreeSet;
@@ -287,6 +311,20 @@ mod tests {
         assert_eq!(sizes_mib("millrace.memory.bytes=17179869184"), (128, 954));
         assert_eq!(sizes_mib("millrace.tuning=latency"), (128, 64));
         assert_eq!(sizes_mib("millrace.tail.cache.bytes=4194304"), (4, 2));
+    }
+
+    #[test]
+    fn without_misses_each_kind_of_cache_takes_at_most_512_mib_of_a_node() {
+        let bases_mib = |settings: &str, shards| {
+            let (budget, config) =
+                fitted(&format!("{settings}\nmillrace.memory.bytes=68719476736"), shards);
+            let bases = [budget.flushed_cache_base_bytes(&config), budget.read_cache_bytes_min()];
+            bases.map(|bytes| bytes * shards / MIB)
+        };
+        assert_eq!(bases_mib("", 1), [384, 128]);
+        assert_eq!(bases_mib("", 16), [384, 512]);
+        assert_eq!(bases_mib("millrace.tuning=latency", 16), [1024, 512]);
+        assert_eq!(bases_mib("millrace.tail.cache.bytes=2147483648", 1), [1024, 128]);
     }
 
     #[test]

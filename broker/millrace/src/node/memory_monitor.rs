@@ -117,18 +117,18 @@ async fn run_memory_loop(shard: Rc<Shard>) {
     }
 }
 
-/// Updates the `capacity` of each shard's read cache. Returns the resident memory afterwards.
-async fn fit_read_caches(shard: &Rc<Shard>, capacity: &mut usize) -> Option<usize> {
+/// Updates `bytes_max`, the limit on each shard's read cache. Returns the resident memory afterwards.
+async fn fit_read_caches(shard: &Rc<Shard>, bytes_max: &mut usize) -> Option<usize> {
     let (node, resident) = (&shard.node, resident_bytes()?);
     let cached: u64 = node.metrics.shards.iter().map(|it| it.read_cache_bytes.get()).sum();
     let bytes =
         node.memory.read_cache_bytes_max(&node.config, resident.saturating_sub(cached as usize));
-    if std::mem::replace(capacity, bytes) == bytes {
+    if std::mem::replace(bytes_max, bytes) == bytes {
         return Some(resident);
     }
     let on_shard = move |there: Rc<Shard>| async move {
         let cache = &there.replicas.log_store.read_cache;
-        cache.set_capacity(bytes);
+        cache.capacity.set_limits(there.node.memory.read_cache_bytes_min(), bytes);
         if cache.bytes() > bytes {
             shrink_read_cache(&there, bytes).await;
             runtime::memory::release(0).await;
@@ -169,6 +169,7 @@ async fn release(shard: &Rc<Shard>, is_short: bool) {
         if !is_short {
             there.replicas.flusher.flush_before_release().await;
         }
+        there.replicas.log_store.read_cache.capacity.reset();
         shrink_read_cache(&there, 0).await;
         there.replicas.flusher.release_caches().await;
         let shares = [MemoryShare::TailCache, MemoryShare::Wal, MemoryShare::Requests];

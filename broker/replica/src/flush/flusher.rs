@@ -69,10 +69,7 @@ impl Flusher {
             self.flush_dirty(lock).await?;
             let failures = self.spills.failures();
             self.backlog.flushed(&applied, pinned).await;
-            let node = &self.shard.node;
-            self.state
-                .evict_to(&self.tail, node.memory.flushed_cache_bytes_max(&node.config))
-                .await;
+            self.state.evict_to(&self.tail, self.tail.capacity.bytes()).await;
             // Freeing yields, and a checkpoint relies on the spill logs being complete.
             if failures != self.spills.failures() {
                 self.flush_dirty(lock).await?;
@@ -225,6 +222,7 @@ impl Flusher {
     /// Evicts all flushed batches, so that their slabs become free, and frees the unused read
     /// buffers. Keeping some of the batches would keep whole slabs.
     pub async fn release_caches(&self) {
+        self.tail.capacity.reset();
         self.state.release(&self.tail).await;
         local_store::wal::release_slab_remainders();
         runtime::buffer_pool::release();

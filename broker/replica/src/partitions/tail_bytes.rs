@@ -5,17 +5,26 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use context::{ShardContext, ShardMetrics};
+use runtime::memory::CacheCapacity;
 
 /// The size of a shard's tail caches. Cheap to clone.
 #[derive(Clone)]
 pub struct TailBytes {
     bytes: Rc<Cell<usize>>,
+    /// The size to which a flush shrinks them.
+    pub(crate) capacity: Rc<CacheCapacity>,
     metrics: Arc<ShardMetrics>,
 }
 
 impl TailBytes {
     pub(crate) fn new(shard: &ShardContext) -> TailBytes {
-        TailBytes { bytes: Rc::default(), metrics: shard.metrics.clone() }
+        let node = &shard.node;
+        let capacity = Rc::new(CacheCapacity::default());
+        capacity.set_limits(
+            node.memory.flushed_cache_base_bytes(&node.config),
+            node.memory.flushed_cache_bytes_max(&node.config),
+        );
+        TailBytes { bytes: Rc::default(), capacity, metrics: shard.metrics.clone() }
     }
 
     pub(crate) fn get(&self) -> usize {

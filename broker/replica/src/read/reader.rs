@@ -1,7 +1,7 @@
 //! Reads the partitions of this shard.
 //!
-//! Runs on the shard that owns the partitions. Tail reads are slices of WAL frames and are never
-//! copied. Older offsets come from segments, through the read cache, or from another
+//! Runs on the shard that owns the partitions. Tail reads share the bytes of the tail cache, without
+//! a copy. Older offsets come from segments, through the read cache, or from another
 //! replica if the local segments are unreadable. Offsets before the local log come from the cold reader.
 //! Reads from segments run after the shard's short work, so backlog readers do not delay producers.
 //!
@@ -216,6 +216,9 @@ impl PartitionReader {
             read.has_more = stored.has_more();
             read.records = stored.finish();
             read.bytes = read.records.iter().map(Bytes::len).sum();
+            if partition.state().tail().has_evicted(part.offset.0) {
+                partition.tail.capacity.count_miss(read.bytes);
+            }
             if read.bytes > bytes_max {
                 self.shard.node.memory.note_batch(read.bytes);
             }

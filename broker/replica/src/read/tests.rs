@@ -184,6 +184,40 @@ fn a_compacted_replica_gives_no_outcomes_for_the_batches_of_another_one() {
 }
 
 #[test]
+fn the_tail_cache_grows_by_what_a_reader_misses_after_its_eviction() {
+    on_a_shard(|bench| async move {
+        let partition = bench.shard.partitions.get(ID).unwrap();
+        let capacity = &partition.tail.capacity;
+        capacity.set_limits(30_000, MIB);
+        let write_and_flush = async || {
+            for _ in 0..10 {
+                bench.write_value(0, 1_000, &[0; 10_000]).await;
+            }
+            bench.shard.flusher.flush().await.unwrap();
+            partition.tail.get()
+        };
+        assert!(write_and_flush().await <= 30_000);
+
+        let missed = read(&bench, 1, 55_000, false).await[0].unwrap();
+        assert_eq!(missed / 10_000, 5);
+        assert_eq!(capacity.bytes(), 30_000 + missed);
+        assert!(write_and_flush().await > 30_000);
+    });
+}
+
+#[test]
+fn a_read_of_batches_that_the_tail_cache_never_held_does_not_grow_it() {
+    on_a_shard(|bench| async move {
+        let capacity = bench.shard.partitions.get(ID).unwrap().tail.capacity.clone();
+        capacity.set_limits(0, MIB);
+        store(&bench, transactional_batch(), false).await;
+
+        assert!(read(&bench, 1, MIB, false).await[0].unwrap() > 0);
+        assert_eq!(capacity.bytes(), 0);
+    });
+}
+
+#[test]
 fn a_fetch_loads_its_partitions_together_if_they_fit_its_response() {
     on_a_shard(|bench| async move {
         for index in [0, 1] {

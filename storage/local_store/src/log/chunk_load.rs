@@ -1,8 +1,8 @@
 //! Reads one chunk into the read cache and verifies it, in a task of its own.
 //!
 //! Runs on the log's shard. Bytes that are read for the first time bypass the page cache. Bytes that
-//! are read again have proved the read cache too small, so they fill the page cache, which may be
-//! far larger than the node's budget.
+//! are read again have proved the read cache too small, so it grows by them. Once it cannot, they
+//! fill the page cache, which may be far larger than the node's budget.
 //!
 //! A load reports no error. Its reader falls back to [`Log::read`], which does.
 
@@ -94,10 +94,7 @@ impl ChunkLoad {
         let left = place.limit.checked_sub(position).filter(|left| *left > 0)?;
         let skipped = position as usize % ALIGNMENT;
         let len = skipped + read_bytes(self.bytes_max, first_bytes, left as usize);
-        let page_cache = match self.log.inner.borrow().segments.was_read(self.key.offset) {
-            true => PageCache::Fill,
-            false => PageCache::Bypass,
-        };
+        let page_cache = self.count_miss(len);
         let (file, path) = dir.open_required(place.base_offset, FileKind::Log).await.ok()?;
         let ((buffer, allocation), allocated_at) =
             dir.store.read_cache.allocate(self.key, len).await;
@@ -107,6 +104,21 @@ impl ChunkLoad {
         let mut scan = SegmentScan::new(file, path, position, place.limit, BATCH_OVERHEAD);
         scan.set_buffered(bytes.slice(skipped..));
         Some(Filled { scan, allocated_at, allocation_bytes })
+    }
+
+    /// Makes room for `bytes` that were evicted before this load, in the read cache or else in the
+    /// page cache.
+    fn count_miss(&self, bytes: usize) -> PageCache {
+        if !self.log.inner.borrow().segments.was_read(self.key.offset) {
+            return PageCache::Bypass;
+        }
+
+        let capacity = &self.log.dir.store.read_cache.capacity;
+        if !capacity.can_grow() {
+            return PageCache::Fill;
+        }
+        capacity.count_miss(bytes);
+        PageCache::Bypass
     }
 
     /// `None` if the log has changed, so that the load may have mixed old and new data.

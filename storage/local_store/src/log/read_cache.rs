@@ -8,13 +8,13 @@
 //! - A buffer counts from its allocation to its eviction, and those that count fit the capacity.
 //! - Responses keep evicted buffers alive. Beyond half of the capacity in those, readers get copies.
 
-use std::cell::{Cell, OnceCell, RefCell};
+use std::cell::{OnceCell, RefCell};
 use std::collections::{BTreeMap, VecDeque};
 use std::rc::Rc;
 use std::sync::Arc;
 
 use runtime::fs::{ALIGNMENT, AlignedBuf, SLAB_BYTES};
-use runtime::memory::wait_for_slab;
+use runtime::memory::{CacheCapacity, wait_for_slab};
 use runtime::sync::Notify;
 use runtime::task::{Class, spawn, yield_if_slice_used};
 
@@ -59,7 +59,8 @@ impl Load {
 
 /// The read cache of one shard.
 pub struct ReadCache {
-    capacity: Cell<usize>,
+    /// After it is lowered, [`ReadCache::shrink_to`] frees the excess.
+    pub capacity: CacheCapacity,
     loads_max: usize,
     inner: RefCell<Inner>,
 }
@@ -82,7 +83,7 @@ struct Inner {
 impl ReadCache {
     pub(super) fn new(open_files_max: usize) -> ReadCache {
         let loads_max = LOADS_MAX.min(open_files_max.div_ceil(4));
-        ReadCache { capacity: Cell::new(0), loads_max, inner: RefCell::default() }
+        ReadCache { capacity: CacheCapacity::default(), loads_max, inner: RefCell::default() }
     }
 
     /// The memory of the cached batches.
@@ -91,14 +92,9 @@ impl ReadCache {
         (inner.allocated - inner.evicted) as usize
     }
 
-    /// Changes the capacity. [`ReadCache::shrink_to`] frees an excess.
-    pub fn set_capacity(&self, bytes: usize) {
-        self.capacity.set(bytes);
-    }
-
     /// How much may be loaded ahead of its readers without being evicted before they arrive.
     pub fn ahead_bytes_max(&self) -> usize {
-        self.capacity.get() / 2
+        self.capacity.bytes() / 2
     }
 
     /// Evicts the oldest batches until at most `bytes_max` are left of the present ones.
@@ -129,16 +125,16 @@ impl ReadCache {
 
     /// Whether responses keep so much evicted memory alive that no further one may pin any.
     pub(super) fn is_pinned(&self) -> bool {
-        self.inner.borrow().live_bytes.get() > self.capacity.get() / 2 * 3
+        self.inner.borrow().live_bytes.get() > self.capacity.bytes() / 2 * 3
     }
 
     /// A buffer of `bytes` for the chunk at `key`, and the clock.
     pub(super) async fn allocate(&self, key: ChunkKey, bytes: usize) -> (Buffer, u64) {
         let bytes = bytes.next_multiple_of(ALIGNMENT);
-        let is_in_slab = self.capacity.get() >= SLAB_CAPACITY_MIN
+        let is_in_slab = self.capacity.bytes() >= SLAB_CAPACITY_MIN
             && bytes <= SLAB_BYTES
             && self.bytes() + bytes > HEAP_BYTES_MAX;
-        self.shrink_to(self.capacity.get().saturating_sub(bytes)).await;
+        self.shrink_to(self.capacity.bytes().saturating_sub(bytes)).await;
         if is_in_slab && self.inner.borrow().remainder_bytes() < bytes {
             wait_for_slab().await;
         }
@@ -150,7 +146,7 @@ impl ReadCache {
         let now = inner.allocated;
         inner.buffers.push_back((key, used));
         inner.allocated += used as u64;
-        while inner.allocated - inner.evicted > self.capacity.get() as u64 {
+        while inner.allocated - inner.evicted > self.capacity.bytes() as u64 {
             inner.evict_oldest();
         }
         (buffer, now)
