@@ -46,7 +46,7 @@ pub(super) const KEYS: &[Key] = &[
     list("millrace.protected.topics", V7).default("").dynamic()
         .applied("Topics that cannot be deleted or trimmed, in addition to _schemas and the internal topics. A name that ends with * is a prefix, and !NAME lifts the protection of one topic."),
     long("millrace.wal.file.bytes", V1).default("134217728").valid(Between(1 << 20, 1 << 34))
-        .applied("Maximum size of a WAL file; if unset, 1/64 of the data volume per shard where that is smaller, but at least 2 MiB. The first file is 4 MiB, and each new one is twice the size of the previous. Files are written in place and recycled. A batch must fit into a file of this size and is limited to 32 MiB, regardless of message.max.bytes."),
+        .applied("Maximum size of a WAL file; if unset, 1/64 of the data volume per shard where that is smaller, but at least 2 MiB. The first file is 4 MiB, and later ones grow with the load. Files are written in place and recycled. A batch must fit into a file of this size and is limited to 32 MiB, regardless of message.max.bytes."),
     // The full batches of a client with a limit of 256 KiB end a little below that limit.
     int("millrace.extent.min.bytes", V1).default("114688").valid(Between(0, 1 << 25))
         .applied("Size from which the pending batches of a partition are written only once, to their segment, with a reference in the WAL; 0 writes every batch to the WAL first. Does not apply to partitions with two replicas, or to replicated topics of the latency class."),
@@ -55,7 +55,7 @@ pub(super) const KEYS: &[Key] = &[
     int("millrace.node.partitions.max", V5).valid(AtLeast(1)).dynamic().advanced()
         .applied("Maximum partition replicas on a node; requests that would add more fail with POLICY_VIOLATION. Unset: one per 25 KiB of the memory budget."),
     long("millrace.tail.cache.bytes", V1).default("134217728").valid(AtLeast(1 << 20)).advanced()
-        .applied("Bytes of batches that may wait in each shard's memory for their flush to segments. A small memory budget lowers the default. If set, the shard keeps half as many flushed bytes for consumers; otherwise those fill the cache's share of the budget."),
+        .applied("Bytes of batches that may wait in each shard's memory for their flush to segments. A small memory budget lowers the default. If set, the shard keeps half as many flushed bytes for consumers; otherwise those grow up to the cache's share of the budget as consumers miss them."),
     int("millrace.allocator.cache.bytes", V1).default("4194304").valid(Between(0, 1 << 26)).advanced()
         .applied("Bytes of small freed memory blocks that each shard keeps for reuse. 0 turns this cache off, as heap profilers need. With a memory budget below 512 MiB per shard, the default is 0."),
     long("millrace.replica.lag.max.bytes", V1).default("16777216").valid(Between(1 << 10, 1 << 32)).advanced()
