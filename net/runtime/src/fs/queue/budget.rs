@@ -4,11 +4,11 @@
 //! beside other work misses the goal, and grows when one meets it. The goal is a multiple of the
 //! floor, which is the latency on the idle drive, so no drive needs calibration.
 //!
-//! Invariants: `BYTES_MIN <= limited_bytes <= OPEN_BYTES`. The floor rises only on an idle drive or
-//! at the smallest budget; otherwise a larger budget would raise its own goal.
+//! Invariant: `BYTES_MIN <= limited_bytes <= OPEN_BYTES`.
 
 use std::time::Duration;
 
+use super::floors::Floors;
 use super::throughput::Throughput;
 use crate::time::Instant;
 
@@ -23,8 +23,6 @@ const STANDARD_STEP: Duration = Duration::from_millis(20);
 const STANDARD_HOLD_MAX: Duration = Duration::from_millis(500);
 /// A latency topic counts as in use for this long after a commit.
 const LATENCY_HOLD: Duration = Duration::from_secs(60);
-/// Below this floor, as on tmpfs, the latency says nothing about a drive.
-const FLOOR_MIN: Duration = Duration::from_micros(25);
 /// More hits in a row show that the budget is far too small. One fast commit shows nothing: it may
 /// have fallen between two pieces.
 const HITS_SETTLED_MAX: u32 = 64;
@@ -57,7 +55,7 @@ pub(super) struct Budget {
     limited_bytes: u64,
     /// `None` while the budget is open.
     limited_until: Option<Instant>,
-    floor: Option<Duration>,
+    floors: Floors,
     last_latency: Duration,
     /// The size of the latest large commit; it decays with each small one.
     large_commit_bytes: u64,
@@ -71,7 +69,7 @@ impl Default for Budget {
             throughput: Throughput::default(),
             limited_bytes: INITIAL_BYTES,
             limited_until: None,
-            floor: None,
+            floors: Floors::default(),
             last_latency: Duration::ZERO,
             large_commit_bytes: 0,
             hits: 0,
@@ -94,7 +92,7 @@ impl Budget {
     }
 
     pub fn floor(&self) -> Option<Duration> {
-        self.floor
+        self.floors.lowest()
     }
 
     /// Limits the budget, because a client has waited for a small commit.
@@ -119,25 +117,20 @@ impl Budget {
         self.large_commit_bytes = self.large_commit_bytes.max(bytes);
     }
 
-    /// Learns from the latency of a small commit. About one commit in nine misses the goal once the
-    /// budget has settled, because a miss weighs eight times as much.
-    pub fn observe(&mut self, latency: Duration, contention: Contention) {
+    /// Learns from the latency of a small commit, which was one of `commits` at once. About one in
+    /// nine misses the goal once the budget has settled, because a miss weighs eight times as much.
+    pub fn observe(&mut self, latency: Duration, commits: u64, contention: Contention) {
         self.last_latency = latency;
-        let floor = self.floor.insert(self.floor.unwrap_or(latency));
-        if latency < *floor {
-            *floor -= (*floor - latency) / 4;
-        } else if contention == Contention::Idle {
-            // One stalled write must not move the floor far.
-            *floor += (latency - *floor).min(*floor) / 16;
-        }
-        *floor = FLOOR_MIN.max(*floor);
+        let floor = self.floors.observe(latency, commits, contention == Contention::Idle);
+
         let is_raised = 2 * self.large_commit_bytes > self.limited_bytes;
         self.large_commit_bytes /= 2;
         if contention == Contention::Idle || self.limited_until.is_none() || is_raised {
             return;
         }
+
         let bytes = self.limited_bytes;
-        let is_hit = latency <= Budget::goal(*floor);
+        let is_hit = latency <= Budget::goal(floor);
         self.hits = if is_hit { self.hits.saturating_add(1) } else { 0 };
         if is_hit {
             if contention == Contention::Saturated {
@@ -148,10 +141,11 @@ impl Budget {
             self.limited_bytes = BYTES_MIN.max(bytes - bytes / 16);
         } else {
             // The drive itself has become slower, or another program uses it.
-            *floor += *floor / 16;
+            self.floors.raise(commits);
         }
 
-        let harmless_bytes = self.throughput.bytes_in(*floor * HARMLESS_FLOORS);
+        let harmless_time = self.floors.lowest().unwrap_or(floor) * HARMLESS_FLOORS;
+        let harmless_bytes = self.throughput.bytes_in(harmless_time);
         self.limited_bytes = self.limited_bytes.max(harmless_bytes).min(OPEN_BYTES);
     }
 
@@ -175,7 +169,7 @@ mod tests {
         let mut latency = floor;
         for _ in 0..2_000 {
             latency = floor + Duration::from_secs_f64(budget.bytes() as f64 / bytes_per_second);
-            budget.observe(latency, Contention::Saturated);
+            budget.observe(latency, 1, Contention::Saturated);
         }
         latency
     }
@@ -184,7 +178,7 @@ mod tests {
     fn the_budget_settles_at_the_goal_on_fast_and_slow_drives() {
         for (floor_us, bytes_per_second) in [(30, 3e9), (300, 3e8), (8_000, 1.5e8)] {
             let (mut budget, floor) = (Budget::default(), Duration::from_micros(floor_us));
-            budget.observe(floor, Contention::Idle);
+            budget.observe(floor, 1, Contention::Idle);
             let latency = saturate(&mut budget, floor, bytes_per_second);
             let ratio = latency.div_duration_f64(Budget::goal(floor));
             assert!((0.9..1.05).contains(&ratio), "{latency:?} on a floor of {floor:?}");
@@ -194,9 +188,27 @@ mod tests {
     #[test]
     fn a_drive_that_becomes_slower_is_not_held_at_the_smallest_budget() {
         let mut budget = Budget::default();
-        budget.observe(Duration::from_micros(100), Contention::Idle);
+        budget.observe(Duration::from_micros(100), 1, Contention::Idle);
         saturate(&mut budget, Duration::from_millis(40), 3e8);
         assert!(budget.bytes() > BYTES_MIN, "{}", budget.bytes());
+    }
+
+    #[test]
+    fn commits_that_are_slow_beside_each_other_are_compared_with_their_own_floor() {
+        let alone = Duration::from_micros(100);
+        let mut budget = Budget::default();
+        budget.limit(START, SmallCommit::Latency);
+        budget.observe(alone, 1, Contention::Idle);
+        (0..200).for_each(|_| budget.observe(10 * alone, 16, Contention::Idle));
+
+        (0..200).for_each(|_| budget.observe(11 * alone, 16, Contention::Saturated));
+        let grown_bytes = budget.bytes();
+        assert!(grown_bytes > INITIAL_BYTES);
+
+        // Bulk work that makes commits overlap cannot set their floor.
+        (0..10).for_each(|_| budget.observe(11 * alone, 4, Contention::Saturated));
+        assert!(budget.bytes() < grown_bytes);
+        assert_eq!(budget.floor(), Some(alone));
     }
 
     #[test]
@@ -205,7 +217,7 @@ mod tests {
         budget.limit(START, SmallCommit::Latency);
         budget.observe_large_commit(1 << 20);
         assert_eq!(budget.bytes(), 2 << 20);
-        (0..3).for_each(|_| budget.observe(Duration::from_millis(5), Contention::Saturated));
+        (0..3).for_each(|_| budget.observe(Duration::from_millis(5), 1, Contention::Saturated));
         assert_eq!(budget.bytes(), INITIAL_BYTES);
     }
 
@@ -239,8 +251,8 @@ mod tests {
     #[test]
     fn a_stall_on_an_idle_drive_barely_moves_the_floor() {
         let (mut budget, floor) = (Budget::default(), Duration::from_micros(160));
-        budget.observe(floor, Contention::Idle);
-        budget.observe(Duration::from_secs(5), Contention::Idle);
+        budget.observe(floor, 1, Contention::Idle);
+        budget.observe(Duration::from_secs(5), 1, Contention::Idle);
         assert_eq!(budget.floor(), Some(Duration::from_micros(170)));
     }
 
@@ -249,7 +261,7 @@ mod tests {
         let (mut budget, floor) = (Budget::default(), Duration::from_micros(100));
         assert_eq!(budget.bytes(), OPEN_BYTES);
         budget.limit(START, SmallCommit::Latency);
-        (0..1_000).for_each(|_| budget.observe(floor, Contention::Light));
+        (0..1_000).for_each(|_| budget.observe(floor, 1, Contention::Light));
         budget.advance(START + LATENCY_HOLD / 2);
         assert_eq!(budget.bytes(), INITIAL_BYTES);
         budget.advance(START + LATENCY_HOLD);

@@ -41,6 +41,7 @@ struct State {
     budget: Budget,
     scheduler: Scheduler,
     commits: ClassStats,
+    commits_ended: u64,
     large_commits_begun: u64,
     large_commits_ended: u64,
     /// [`Scheduler::saturations`] at the end of the last small commit.
@@ -178,7 +179,9 @@ impl DriveQueue {
             is_large,
             was_idle: state.scheduler.is_idle(),
             grants: state.scheduler.grants(),
+            commits_ended: state.commits_ended,
             large_commits_ended: state.large_commits_ended,
+            has_ended: false,
         }
     }
 
@@ -243,15 +246,19 @@ pub(crate) struct Commit<'a> {
     is_large: bool,
     was_idle: bool,
     grants: u64,
+    commits_ended: u64,
     large_commits_ended: u64,
+    has_ended: bool,
 }
 
 impl Commit<'_> {
     /// Reports the write's result with its duration, and returns the result.
-    pub fn end(self, written: io::Result<Duration>) -> io::Result<()> {
+    pub fn end(mut self, written: io::Result<Duration>) -> io::Result<()> {
         let latency = written?;
         self.queue.count_completed_write();
         let mut state = self.queue.state();
+        self.count_end(&mut state);
+
         // No budget would shorten the wait for another shard's large commit.
         if state.large_commits_begun != self.large_commits_ended {
             return Ok(());
@@ -264,15 +271,22 @@ impl Commit<'_> {
             false if was_saturated => Contention::Saturated,
             false => Contention::Light,
         };
-        state.budget.observe(latency, contention);
+        let commits = state.commits.operations - self.commits_ended;
+        state.budget.observe(latency, commits, contention);
         Ok(())
+    }
+
+    fn count_end(&mut self, state: &mut State) {
+        self.has_ended = true;
+        state.commits_ended += 1;
+        state.large_commits_ended += u64::from(self.is_large);
     }
 }
 
 impl Drop for Commit<'_> {
     fn drop(&mut self) {
-        if self.is_large {
-            self.queue.state().large_commits_ended += 1;
+        if !self.has_ended {
+            self.count_end(&mut self.queue.state());
         }
     }
 }

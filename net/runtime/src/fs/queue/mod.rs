@@ -9,14 +9,16 @@
 //! |---|---|
 //! | `class.rs` | the classes of work, and how an operation gets one |
 //! | `budget.rs` | how many bytes may be in flight |
-//! | `throughput.rs` | how fast the drive completes them |
+//! | `floors.rs` | how long a commit takes on the idle drive |
+//! | `throughput.rs` | how fast the drive completes other work |
 //! | `scheduler.rs` | which waiting operation is next |
-//! | `drive_queue.rs` | the lock around both, which all shards share |
+//! | `drive_queue.rs` | the lock around them, which all shards share |
 //! | `transfer.rs` | one operation, from its first piece to its last |
 
 mod budget;
 mod class;
 mod drive_queue;
+mod floors;
 mod scheduler;
 mod throughput;
 mod transfer;
