@@ -272,13 +272,20 @@ mod tests {
 
     #[test]
     fn twice_the_nodes_take_about_twice_the_connections_and_idle_messages() {
-        let counts = |nodes| count(1, Size { nodes, shards: 1, partitions: 100, direct: false });
-        let (small, large) = (counts(10).unwrap(), counts(20).unwrap());
-        assert_eq!((small.groups, large.groups), (11, 21));
-        assert!(2 * large.connections <= 5 * small.connections, "{small:?} {large:?}");
-        assert!(
-            2 * large.messages_per_second <= 5 * small.messages_per_second,
-            "{small:?} {large:?}"
-        );
+        // The connections of one run vary by a seventh with the order in which its nodes start.
+        let totals = |nodes| {
+            let size = Size { nodes, shards: 1, partitions: 100, direct: false };
+            let runs = [1, 2, 3].map(|seed| count(seed, size).unwrap());
+            assert!(runs.iter().all(|run| run.groups == usize::from(nodes) + 1), "{runs:?}");
+
+            let connections: usize = runs.iter().map(|run| run.connections).sum();
+            let messages: u64 = runs.iter().map(|run| run.messages_per_second).sum();
+            (connections, messages)
+        };
+
+        let small = totals(10);
+        let large = totals(20);
+        assert!(2 * large.0 <= 5 * small.0, "connections: {small:?} {large:?}");
+        assert!(2 * large.1 <= 5 * small.1, "messages: {small:?} {large:?}");
     }
 }
