@@ -186,8 +186,9 @@ impl ReplicaShard {
         wal.observe_writes(move |took| metrics.wal_sync.record(took));
         let raft = RaftShard::new(options, wal.clone());
         let log_store = log_store(&node);
-        let read_cache_bytes = node.memory.read_cache_bytes_min();
-        log_store.read_cache.capacity.set_limits(read_cache_bytes, read_cache_bytes);
+        let capacity = &log_store.read_cache.capacity;
+        capacity
+            .set_limits(node.memory.read_cache_base_bytes(), node.memory.read_cache_bytes_min());
         supply_proofs(&log_store, &shard, &images);
         let maintenance = Maintenance::new();
         let traffic = Rc::new(TrafficCounters::default());

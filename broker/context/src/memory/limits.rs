@@ -164,10 +164,14 @@ impl MemoryBudget {
         }
     }
 
-    /// The capacity that a shard's read cache always has: room for the reads in flight.
+    /// The size to which a shard's read cache fills without misses: room for the reads in flight.
+    pub fn read_cache_base_bytes(&self) -> usize {
+        self.read_cache_bytes_min().min(self.cache_base_bytes())
+    }
+
+    /// The size to which a shard's read cache may always grow.
     pub fn read_cache_bytes_min(&self) -> usize {
-        let fitting = self.per_shard_bytes() / if self.is_tight() { 32 } else { 8 };
-        fitting.min(128 * MIB).min(self.cache_base_bytes())
+        (self.per_shard_bytes() / if self.is_tight() { 32 } else { 8 }).min(128 * MIB)
     }
 
     /// The limit on a shard's read cache while the rest of the node has `other_bytes` resident.
@@ -318,7 +322,7 @@ mod tests {
         let bases_mib = |settings: &str, shards| {
             let (budget, config) =
                 fitted(&format!("{settings}\nmillrace.memory.bytes=68719476736"), shards);
-            let bases = [budget.flushed_cache_base_bytes(&config), budget.read_cache_bytes_min()];
+            let bases = [budget.flushed_cache_base_bytes(&config), budget.read_cache_base_bytes()];
             bases.map(|bytes| bytes * shards / MIB)
         };
         assert_eq!(bases_mib("", 1), [384, 128]);

@@ -128,7 +128,7 @@ async fn fit_read_caches(shard: &Rc<Shard>, bytes_max: &mut usize) -> Option<usi
     }
     let on_shard = move |there: Rc<Shard>| async move {
         let cache = &there.replicas.log_store.read_cache;
-        cache.capacity.set_limits(there.node.memory.read_cache_bytes_min(), bytes);
+        cache.capacity.set_limits(there.node.memory.read_cache_base_bytes(), bytes);
         if cache.bytes() > bytes {
             shrink_read_cache(&there, bytes).await;
             runtime::memory::release(0).await;

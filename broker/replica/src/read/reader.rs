@@ -217,7 +217,7 @@ impl PartitionReader {
             read.records = stored.finish();
             read.bytes = read.records.iter().map(Bytes::len).sum();
             if partition.state().tail().has_evicted(part.offset.0) {
-                partition.tail.capacity.count_miss(read.bytes);
+                partition.tail.capacity.count_miss(read.bytes, partition.tail.get());
             }
             if read.bytes > bytes_max {
                 self.shard.node.memory.note_batch(read.bytes);

@@ -184,7 +184,7 @@ fn a_compacted_replica_gives_no_outcomes_for_the_batches_of_another_one() {
 }
 
 #[test]
-fn the_tail_cache_grows_by_what_a_reader_misses_after_its_eviction() {
+fn the_tail_cache_grows_for_a_reader_that_lags_and_not_for_one_scan() {
     on_a_shard(|bench| async move {
         let partition = bench.shard.partitions.get(ID).unwrap();
         let capacity = &partition.tail.capacity;
@@ -198,10 +198,15 @@ fn the_tail_cache_grows_by_what_a_reader_misses_after_its_eviction() {
         };
         assert!(write_and_flush().await <= 30_000);
 
-        let missed = read(&bench, 1, 55_000, false).await[0].unwrap();
-        assert_eq!(missed / 10_000, 5);
-        assert_eq!(capacity.bytes(), 30_000 + missed);
-        assert!(write_and_flush().await > 30_000);
+        // Without further writes, the cache has nothing to fill more room with.
+        assert!(read(&bench, 1, MIB, false).await[0].unwrap() > 70_000);
+        assert!(capacity.bytes() < 40_000);
+
+        for _ in 0..5 {
+            bench.write_value(0, 1_000, &[0; 10_000]).await;
+            assert!(read(&bench, 1, 15_000, false).await[0].unwrap() > 10_000);
+        }
+        assert!(write_and_flush().await > 60_000);
     });
 }
 
@@ -209,11 +214,12 @@ fn the_tail_cache_grows_by_what_a_reader_misses_after_its_eviction() {
 fn a_read_of_batches_that_the_tail_cache_never_held_does_not_grow_it() {
     on_a_shard(|bench| async move {
         let capacity = bench.shard.partitions.get(ID).unwrap().tail.capacity.clone();
-        capacity.set_limits(0, MIB);
+        capacity.set_limits(1_000, MIB);
+        bench.write_value(1, 1_000, &[0; 10_000]).await;
         store(&bench, transactional_batch(), false).await;
 
         assert!(read(&bench, 1, MIB, false).await[0].unwrap() > 0);
-        assert_eq!(capacity.bytes(), 0);
+        assert_eq!(capacity.bytes(), 1_000);
     });
 }
 

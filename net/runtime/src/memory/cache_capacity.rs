@@ -2,10 +2,14 @@
 //!
 //! Fresh memory costs more than reading a batch from the drive again. So a cache fills only its
 //! base by itself. Beyond that, it grows by the bytes that readers miss after it has evicted them.
+//! It never gets far ahead of its contents, so one scan does not make room for all later writes.
 //!
 //! Invariant: `bytes() <= bytes_max`.
 
 use std::cell::Cell;
+
+/// Misses raise the capacity above the contents by at most this part of the base.
+const HEADROOM_DIVISOR: usize = 4;
 
 /// The capacity of one cache of one shard.
 #[derive(Debug, Default)]
@@ -35,9 +39,11 @@ impl CacheCapacity {
         self.bytes() < self.bytes_max.get()
     }
 
-    /// Records that a reader has missed `bytes` that the cache once held.
-    pub fn count_miss(&self, bytes: usize) {
-        let room = self.bytes_max.get() - self.bytes();
+    /// Records that a reader has missed `bytes` that the cache once held. It holds `cached_bytes`.
+    pub fn count_miss(&self, bytes: usize, cached_bytes: usize) {
+        let headroom = self.base_bytes.get() / HEADROOM_DIVISOR;
+        let bytes_max = self.bytes_max.get().min(cached_bytes + headroom);
+        let room = bytes_max.saturating_sub(self.bytes());
         self.grown_bytes.update(|grown| grown + bytes.min(room));
     }
 
@@ -57,10 +63,10 @@ mod tests {
         capacity.set_limits(100, 1_000);
         assert_eq!(capacity.bytes(), 100);
 
-        capacity.count_miss(300);
+        capacity.count_miss(300, 400);
         assert_eq!(capacity.bytes(), 400);
 
-        capacity.count_miss(usize::MAX);
+        capacity.count_miss(usize::MAX, 1_000);
         assert_eq!((capacity.bytes(), capacity.can_grow()), (1_000, false));
 
         capacity.reset();
@@ -68,10 +74,18 @@ mod tests {
     }
 
     #[test]
+    fn misses_add_little_to_a_cache_that_does_not_fill_meanwhile() {
+        let capacity = CacheCapacity::default();
+        capacity.set_limits(100, 1_000);
+        (0..50).for_each(|_| capacity.count_miss(20, 100));
+        assert_eq!(capacity.bytes(), 125);
+    }
+
+    #[test]
     fn a_lowered_limit_takes_back_growth_that_a_raised_one_does_not_restore() {
         let capacity = CacheCapacity::default();
         capacity.set_limits(100, 1_000);
-        capacity.count_miss(800);
+        capacity.count_miss(800, 900);
 
         capacity.set_limits(100, 500);
         capacity.set_limits(100, 1_000);

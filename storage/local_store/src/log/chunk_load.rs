@@ -113,11 +113,11 @@ impl ChunkLoad {
             return PageCache::Bypass;
         }
 
-        let capacity = &self.log.dir.store.read_cache.capacity;
-        if !capacity.can_grow() {
+        let cache = &self.log.dir.store.read_cache;
+        if !cache.capacity.can_grow() {
             return PageCache::Fill;
         }
-        capacity.count_miss(bytes);
+        cache.capacity.count_miss(bytes, cache.bytes() + bytes);
         PageCache::Bypass
     }
 
