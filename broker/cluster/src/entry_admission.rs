@@ -2,7 +2,8 @@
 //!
 //! Lives on: every shard. The follower drops entries that carry produced batches for a drive whose
 //! space is scarce, or for any drive during a backlog; the leader sends them again. It accepts
-//! everything else whatever its size: offset commits and log start offsets.
+//! everything else whatever its size: offset commits and log start offsets. Only the last of a WAL
+//! without space takes no batch at all, so that the node can still apply the deletion of a topic.
 //!
 //! A Raft log has no gaps, so one dropped entry blocks all later ones, including the first entry of
 //! a new leader. A follower that is short of space therefore also accepts produced batches when the
@@ -61,6 +62,10 @@ impl Allowance {
     }
 }
 
+fn has_batch(payload: &Bytes) -> bool {
+    entry::items(payload).flatten().any(|item| item.kind == ItemKind::Batch)
+}
+
 /// Decides which entries this shard accepts as a follower.
 pub(crate) struct EntryAdmission {
     images: Images,
@@ -86,6 +91,13 @@ impl EntryAdmission {
         if !is_backlogged && !self.disk.has_shortage() {
             return;
         }
+        if self.disk.is_wal_nearly_exhausted() {
+            let admitted = message.entries.iter().take_while(|entry| {
+                kind_of(entry) != Some(EntryKind::Inline) || !has_batch(&entry.data)
+            });
+            message.entries.truncate(admitted.count());
+        }
+
         // A backlog that waits for space does not shrink, so the group cannot wait for it.
         let mut allowance = match is_backlogged && !self.disk.is_stalled() {
             true => Allowance::NONE,

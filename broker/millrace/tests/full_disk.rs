@@ -28,6 +28,11 @@ fn settings(reserve: &str) -> Vec<&str> {
 }
 
 fn commit_offset(connection: &mut Connection, offset: i64) {
+    assert_eq!(try_commit_offset(connection, offset), ErrorCode::None.code());
+}
+
+/// Returns the error code.
+fn try_commit_offset(connection: &mut Connection, offset: i64) -> i16 {
     let partition = OffsetCommitRequestPartition::default().with_committed_offset(offset);
     let topic = OffsetCommitRequestTopic::default()
         .with_name(TopicName(StrBytes::from_static_str("t")))
@@ -36,7 +41,7 @@ fn commit_offset(connection: &mut Connection, offset: i64) {
         .with_group_id(GroupId(StrBytes::from_static_str("g")))
         .with_topics(vec![topic]);
     let response = connection.call_up_to(&request, 9).expect("a response");
-    assert_eq!(response.topics[0].partitions[0].error_code, ErrorCode::None.code());
+    response.topics[0].partitions[0].error_code
 }
 
 fn find_group(connection: &mut Connection) {
@@ -102,6 +107,32 @@ fn a_disk_without_any_space_under_load_loses_nothing_and_recovers() {
         assert_all_there(&node, &acknowledged);
         node.kill();
         assert_all_there(&Node::start(&data, 2, &settings), &acknowledged);
+    });
+}
+
+#[test]
+fn offset_commits_leave_the_wal_of_a_full_disk_room_for_a_deletion() {
+    small_disk::with(96, |disk| {
+        let mut settings = settings("millrace.disk.reserve.bytes=0");
+        settings[0] = "millrace.wal.file.bytes=1048576";
+        let node = Node::start(&disk.join("data"), 1, &settings);
+        create(&node, "t", 1, &[]);
+        create(&node, "big", 1, &[("file.delete.delay.ms", "0")]);
+        write(&node, "big", 0, 1_000, 20_000);
+        let mut connection = node.connect();
+        find_group(&mut connection);
+        commit_offset(&mut connection, 0);
+
+        // The other program also takes what the node frees: its ballast and its spare WAL files.
+        let mut foreign = Vec::new();
+        let is_rejected = (0..200).any(|round| {
+            foreign.push(Foreign::fill(disk, &format!("foreign-{round}")));
+            (1..100).any(|offset| try_commit_offset(&mut connection, offset) != 0)
+        });
+        assert!(is_rejected);
+
+        node.client().delete_topic("big").expect("the topic is deleted");
+        eventually("commits resume", || (try_commit_offset(&mut connection, 1) == 0).then_some(()));
     });
 }
 

@@ -11,7 +11,7 @@ use runtime::fs::WriteBackend;
 
 use crate::simulated_disk::on_a_disk;
 
-/// A stream whose first file of 4 MiB is followed by one of 8.
+/// A stream whose first two files have 4 MiB.
 async fn new_wal() -> Rc<Wal> {
     Wal::create(Path::new("/wal"), WalOptions::default()).await.unwrap()
 }
@@ -41,7 +41,7 @@ fn small_commits_stay_fast_while_a_wal_file_is_created_and_another_is_deleted() 
             wal.release_before(wal.durable_end());
         }
         assert_eq!((wal.stats().files_created, wal.spare_bytes()), (created + 1, 0));
-        // Zeroing the file of 8 MiB takes the drive 85 ms.
+        // Zeroing a file takes the drive 42 ms.
         assert!(slowest < Duration::from_millis(10), "{slowest:?}");
     });
 }
@@ -61,7 +61,7 @@ fn large_writes_zero_no_wal_file_and_small_ones_then_move_to_a_zeroed_one() {
             wal.write_queued().await.unwrap();
             wal.settle().await.unwrap();
         }
-        assert!((4 << 20..=12 << 20).contains(&zeroed(&wal)), "{}", zeroed(&wal));
+        assert_eq!(zeroed(&wal) >> 20, 8, "the file that it moves to, and the next one");
         assert_eq!((wal.durable_end().file, wal.stats().file_waits), (unwritten + 1, 0));
         drop(wal);
         let reader =
@@ -87,6 +87,54 @@ fn a_full_disk_keeps_the_wal_files_that_large_writes_have_reserved() {
             wal.write_queued().await.unwrap();
         }
         assert_eq!((wal.stats().files_created, wal.stats().file_waits), (created, 0));
+    });
+}
+
+/// Makes commits of three pages until the stream has reached `file`.
+async fn commit_until(wal: &Wal, file: u64) {
+    while wal.durable_end().file < file {
+        wal.seal(FrameBuilder::copy_of(&[1; 10_000], None), FrameTag::default()).unwrap();
+        wal.write_queued().await.unwrap();
+    }
+}
+
+#[test]
+fn released_files_that_are_too_small_make_room_on_a_full_disk() {
+    on_a_disk(|node| async move {
+        let wal = new_wal().await;
+        commit_until(&wal, 2).await;
+        wal.settle().await.unwrap();
+
+        // Files of 4, 4 and 8 MiB exist, and the fourth is to have 12.
+        node.with_disk(|disk| disk.faults_mut().capacity = disk.used() + (5 << 20));
+        let checkpoint = async {
+            runtime::time::sleep(Duration::from_secs(30)).await;
+            assert_eq!(wal.stats().file_waits, 1);
+            wal.release_before(wal.durable_end());
+        };
+
+        let both = futures_util::future::join(commit_until(&wal, 4), checkpoint);
+        assert!(runtime::time::timeout(Duration::from_secs(60), both).await.is_ok());
+    });
+}
+
+#[test]
+fn a_start_on_a_full_disk_keeps_the_space_of_the_next_wal_file() {
+    on_a_disk(|node| async move {
+        let wal = new_wal().await;
+        runtime::time::sleep(Duration::from_secs(1)).await;
+        drop(wal);
+        node.with_disk(|disk| disk.faults_mut().capacity = disk.used() + (64 << 10));
+        let reader =
+            WalReader::open(Path::new("/wal"), ReplayPoint::START, WriteBackend::default());
+        let mut reader = reader.await.unwrap();
+        assert!(reader.next().await.unwrap().is_none());
+        let wal = Wal::start(reader, WalOptions::default()).await.unwrap();
+
+        // The disk gives nothing back of what is deleted from now on.
+        node.with_disk(|disk| disk.faults_mut().capacity = 0);
+        let committed = runtime::time::timeout(Duration::from_secs(60), commit_until(&wal, 2));
+        assert!(committed.await.is_ok());
     });
 }
 

@@ -73,7 +73,7 @@ fn a_steady_load_zeroes_only_the_files_that_it_cycles_through_also_after_a_resta
         let wal = new_wal(&node).await;
         run_checkpoints(&wal).await;
         let zeroed = zeroed_bytes();
-        assert!(zeroed <= 28 * MIB, "{} MiB", zeroed / MIB);
+        assert!(zeroed <= 17 * MIB, "{} MiB", zeroed / MIB);
 
         let from = wal.replay_point(wal.durable_end());
         sleep(Duration::from_secs(1)).await;

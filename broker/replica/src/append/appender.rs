@@ -314,7 +314,11 @@ impl Appender {
             return Err(AppendError::NotLeader);
         }
         check_online_replicas(&self.images, &partition, origin)?;
-        if origin != Origin::Coordinator && self.disk.lacks_space_for_produce(&partition) {
+        let lacks_space = match origin == Origin::Coordinator {
+            true => self.disk.is_wal_nearly_exhausted(),
+            false => self.disk.lacks_space_for_produce(&partition),
+        };
+        if lacks_space {
             return Err(AppendError::DiskFull);
         }
         let config = partition.state.borrow().config().clone();

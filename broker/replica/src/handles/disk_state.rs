@@ -158,6 +158,11 @@ impl DiskState {
             || (!self.peers.borrow().reports.is_empty() && self.majority_lacks_space(partition))
     }
 
+    /// Whether even coordinators' batches are rejected, so that the WAL can still take a deletion.
+    pub fn is_wal_nearly_exhausted(&self) -> bool {
+        self.wal.is_nearly_exhausted()
+    }
+
     /// Bytes that can be written without the risk of stalling the WAL, and every group on it.
     pub fn wal_bytes_to_spare(&self) -> u64 {
         if self.wal.lacks_space() { self.wal.bytes_left_in_file() / 2 } else { u64::MAX }

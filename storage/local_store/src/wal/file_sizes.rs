@@ -1,18 +1,18 @@
 //! Fits the size of a stream's files to its load.
 //!
-//! Each file costs a rename and a sync of the directory, so it should take thousands of writes. A
+//! Each file costs a rename and a sync of the directory, so it should take many writes. A
 //! larger one gains nothing: the stream would grow by more than it needs between two checkpoints,
 //! and would have to zero that.
 
 use super::{FRAME_ALIGNMENT, WalOptions};
 
 /// A new file takes this many writes.
-const WRITES_PER_FILE: u64 = 2_048;
+const WRITES_PER_FILE: u64 = 1_024;
 /// The size for writes of one page.
 const TARGET_BYTES_MIN: u64 = WRITES_PER_FILE * FRAME_ALIGNMENT as u64;
 /// A new file is at least this part of the frames that are still needed, which bounds the number of
 /// open files.
-const LIVE_BYTES_DIVISOR: u64 = 8;
+const LIVE_BYTES_DIVISOR: u64 = 4;
 /// A released file is reused if it has this part of the target size.
 const REUSE_DIVISOR: u64 = 4;
 
@@ -57,7 +57,7 @@ impl FileSizes {
     /// is zeroed while that one fills.
     pub fn next_bytes(&self, previous_bytes: u64) -> u64 {
         let bytes = self.target_bytes.min(previous_bytes.saturating_mul(2));
-        bytes.next_multiple_of(self.bytes_min).min(self.bytes_max)
+        (bytes - bytes % self.bytes_min).clamp(self.bytes_min, self.bytes_max)
     }
 
     /// The size of the smallest file that is worth reusing.
@@ -82,9 +82,9 @@ mod tests {
 
     #[test]
     fn files_grow_with_the_writes_and_with_the_frames_that_are_needed() {
-        assert_eq!(sizes_after(4 << 10, MIB), (8, 4));
-        assert_eq!(sizes_after(16 << 10, MIB), (32, 8));
+        assert_eq!(sizes_after(5 << 10, MIB), (4, 4));
+        assert_eq!(sizes_after(32 << 10, MIB), (32, 8));
         assert_eq!(sizes_after(MIB, MIB), (64, 64));
-        assert_eq!(sizes_after(4 << 10, 256 * MIB), (32, 8));
+        assert_eq!(sizes_after(4 << 10, 128 * MIB), (32, 8));
     }
 }

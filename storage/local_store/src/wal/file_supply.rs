@@ -25,6 +25,9 @@ const PREPARE_RETRY: Duration = Duration::from_secs(1);
 /// With space for fewer files, the stream gives up none that it has reserved.
 const FREE_FILES_MIN: u64 = 8;
 
+/// The end of the last file on a full disk that is kept for the writes which free space.
+const LAST_BYTES_MAX: u64 = 1 << 20;
+
 /// Name of the file that is being zeroed; recovery ignores it.
 const NEW_FILE: &str = "new.tmp";
 /// Name of the file that is reserved if that one is needed during a write of zeros.
@@ -55,6 +58,10 @@ impl Wal {
     /// Prepares the file that the first frame goes to, and starts the background tasks.
     pub(super) async fn supply_files(self: &Rc<Self>) -> Result<(), WalError> {
         remove_if_present(&self.dir.join(SUBSTITUTE_FILE)).await?;
+        if !self.has_room().await {
+            self.adopt_new_file().await?;
+        }
+
         let number = self.durable_end().file;
         while self.state.borrow().pool.get(number).is_none() {
             self.prepare_next_with_zeros().await?;
@@ -67,6 +74,23 @@ impl Wal {
             task::spawn(task::Class::Latency, supply),
             task::spawn(task::Class::Latency, zeroing),
         ]);
+        Ok(())
+    }
+
+    /// Keeps the new file of an earlier run, whose space a full disk might not give back.
+    async fn adopt_new_file(&self) -> Result<(), WalError> {
+        let entries = fs::read_dir(&self.dir).await.map_err(WalError::io("list", &self.dir))?;
+        let Some(entry) = entries.iter().find(|entry| entry.name == NEW_FILE) else {
+            return Ok(());
+        };
+
+        // A file that a crash has cut short, or that cannot be opened, is replaced as usual.
+        let path = self.dir.join(NEW_FILE);
+        if entry.len > 0
+            && let Ok(file) = DirectFile::open(&path, entry.len, self.options.backend).await
+        {
+            self.state.borrow_mut().pool.add_new_file(WalFile::open(path, file, true));
+        }
         Ok(())
     }
 
@@ -166,6 +190,12 @@ impl Wal {
         self.supply.lacks_space.get()
     }
 
+    /// Whether so little of the last file is left that only deletions and metadata may use it.
+    pub fn is_nearly_exhausted(&self) -> bool {
+        let last_bytes = LAST_BYTES_MAX.min(self.options.file_bytes / 8);
+        self.lacks_space() && self.bytes_left_in_file() < last_bytes
+    }
+
     /// Bytes that can be written before the next file is needed.
     pub fn bytes_left_in_file(&self) -> u64 {
         self.state.borrow().pool.bytes_left_in_file()
@@ -187,8 +217,7 @@ impl Wal {
     async fn prepare_one(&self) -> Result<bool, WalError> {
         let _guard = PreparingGuard::new(self);
         if self.state.borrow().pool.has_slow_files() {
-            let wanted = FREE_FILES_MIN * self.options.file_bytes;
-            let has_room = fs::disk_space(&self.dir).await.is_ok_and(|it| it.available >= wanted);
+            let has_room = self.has_room().await;
             self.state.borrow_mut().pool.replace_slow_files(has_room);
         }
         self.delete_queued().await?;
@@ -217,6 +246,12 @@ impl Wal {
             }
         }
         Ok(true)
+    }
+
+    /// Whether the disk has so much space that the stream may give up a file that it has reserved.
+    async fn has_room(&self) -> bool {
+        let wanted = FREE_FILES_MIN * self.options.file_bytes;
+        fs::disk_space(&self.dir).await.is_ok_and(|space| space.available >= wanted)
     }
 
     async fn add_to_stream(&self, number: u64, file: WalFile) -> Result<(), WalError> {
@@ -281,7 +316,9 @@ impl Wal {
         if !is_short().await? {
             return Ok(());
         }
-        self.state.borrow_mut().pool.delete_surplus();
+
+        // A released file that fits would have been recycled.
+        self.state.borrow_mut().pool.spares.delete_all_but(0);
         self.delete_queued().await?;
         // Fail early: a checkpoint may need the space that a futile attempt would briefly use.
         if is_short().await? {

@@ -80,8 +80,8 @@ impl Default for Budget {
 impl Budget {
     pub fn bytes(&self) -> u64 {
         match self.is_limited() {
-            // Each byte of a large commit is flushed later, and may need a zeroed WAL file first. With
-            // smaller pieces the commits, which never wait, would outrun both.
+            // Each byte of a large commit is flushed later. With smaller pieces the commits, which
+            // never wait, would outrun the flushes.
             true => self.limited_bytes.max(2 * self.large_commit_bytes).min(OPEN_BYTES),
             false => OPEN_BYTES,
         }
