@@ -125,11 +125,11 @@ fn offset_commits_leave_the_wal_of_a_full_disk_room_for_a_deletion() {
 
         // The other program also takes what the node frees: its ballast and its spare WAL files.
         let mut foreign = Vec::new();
-        let is_rejected = (0..200).any(|round| {
+        let rejections = (0..200).filter(|round| {
             foreign.push(Foreign::fill(disk, &format!("foreign-{round}")));
             (1..100).any(|offset| try_commit_offset(&mut connection, offset) != 0)
         });
-        assert!(is_rejected);
+        assert_eq!(rejections.take(3).count(), 3);
 
         node.client().delete_topic("big").expect("the topic is deleted");
         eventually("commits resume", || (try_commit_offset(&mut connection, 1) == 0).then_some(()));
