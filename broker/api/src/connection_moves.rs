@@ -110,6 +110,7 @@ impl MovePolicy {
 /// with its next fetch, and quota buckets belong to the node.
 pub fn transfer(shard: &Rc<ApiShard>, to: ShardId, connection: MovingConnection) {
     let id = connection.id();
+    shard.forget_last_fetch(id);
     let (has_share_session, is_counted) =
         (shard.share.connection_left(id.0), shard.quotas.left(id));
     shard.send_to(to, move |there| {

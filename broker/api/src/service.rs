@@ -71,6 +71,7 @@ impl Service for KafkaService {
     fn closed(&self, connection: &ConnectionInfo) {
         self.shard.share.connection_closed(connection.id.0);
         self.shard.quotas.closed(connection);
+        self.shard.forget_last_fetch(connection.id);
     }
 
     /// Before the node is ready, and once it stops, the other shard may have no server.

@@ -13,7 +13,7 @@ use metadata::{Image, ImageDelta};
 use recovery::{DriveContents, LostNodes, Recovery};
 use replica::ReplicaShard;
 use runtime::shards::ShardId;
-use server::RunningServer;
+use server::{ConnectionId, RunningServer};
 use share::ShareShard;
 use transactions::Transactions;
 
@@ -124,9 +124,15 @@ impl ApiShard {
         self.replicas.producers.report_usage();
     }
 
-    /// The memory of this shard's fetch sessions.
+    /// The memory of this shard's fetch sessions, and of the last fetches of its connections.
     pub fn session_bytes(&self) -> usize {
-        self.sessions.borrow().partitions() * SESSION_PARTITION_BYTES
+        let sessions = self.sessions.borrow();
+        (sessions.partitions() + sessions.last_fetches.used()) * SESSION_PARTITION_BYTES
+    }
+
+    /// Drops the last fetch of a connection that has left this shard.
+    pub(crate) fn forget_last_fetch(&self, connection: ConnectionId) {
+        self.sessions.borrow_mut().last_fetches.take(connection);
     }
 
     /// The image currently installed on this shard.

@@ -95,6 +95,7 @@ pub use limiter::Sender;
 pub use mirrored::append::{MirroredAppender, MirroredPosition, PlacedAppend};
 pub use mirrored::part::{MirroredAppend, MirroredAppendError};
 pub use partition::{ActiveProducer, SequenceError};
+pub use partitions::fetch_signal::FetchSignal;
 pub use partitions::files::Spill;
 pub use partitions::load::PartitionLoad;
 pub use partitions::log_summary::LogSummary;
@@ -112,15 +113,14 @@ pub use read::cold_reader::ColdReader;
 pub use read::fallback::{OtherSources, ReadFallback};
 pub use read::found_offset::{FoundOffset, LookupError};
 pub use read::lookups::{OffsetLookup, timestamp};
-pub use read::part::{AbortQuery, Read, ReadError, ReadLimits, ReadPart, ReadResult};
+pub use read::part::{AbortQuery, Read, ReadError, ReadLimits, ReadOutcome, ReadPart, ReadResult};
 pub use read::reader::{PartitionReader, diverging, empty_read};
 pub use read::segment_errors::SegmentErrors;
 pub use read::stored_read::StoredRead;
 pub use read::strays::{
     find_in_strays, first_supplied_by_strays, index_of_stray, longest_restored,
 };
-pub use read::subscriptions::{Subscription, Subscriptions};
-pub use read::watcher::{WatchId, Watcher};
+pub use read::subscriptions::{Subscription, SubscriptionHandle, Subscriptions};
 pub use shard::ReplicaShard;
 pub use spill::directory::partition_of_spill;
 pub use spill::spills::Spills;

@@ -62,7 +62,6 @@ use crate::read::lookups::OffsetLookup;
 use crate::read::reader::PartitionReader;
 use crate::read::segment_errors::SegmentErrors;
 use crate::read::subscriptions::Subscriptions;
-use crate::read::watcher::Watcher;
 use crate::spill::spills::Spills;
 use crate::startup::recovered_logs::RecoveredLogs;
 use crate::startup::stream::within_wal_files;
@@ -99,9 +98,7 @@ pub struct ReplicaShard {
     pub retries: Rc<RetryTracker>,
     /// Bounds producer state.
     pub producers: Rc<ProducerLimiter>,
-    /// Notifies waiting fetches of updates.
-    pub watcher: Rc<Watcher>,
-    /// Notifies fetch sessions of changed partitions.
+    /// Notifies waiting fetches of changed partitions.
     pub subscriptions: Rc<Subscriptions>,
     /// The substitute logs of partitions whose segments cannot be written.
     pub spills: Rc<Spills>,
@@ -195,8 +192,7 @@ impl ReplicaShard {
         let acknowledger = Acknowledger::new(&images, &partitions, &membership, &raft);
         let retries = RetryTracker::new(&shard, &images);
         let producers = ProducerLimiter::new(&shard, &images, &partitions);
-        let watcher = Watcher::new(&partitions, &raft);
-        let subscriptions = Subscriptions::new(router, &partitions, &watcher);
+        let subscriptions = Subscriptions::new(router, &partitions);
         let backlog = Backlog::new(&shard, &raft);
         let observers = Observers::default();
         let read_fallback = OtherSources::default();
@@ -326,7 +322,6 @@ impl ReplicaShard {
             membership,
             retries,
             producers,
-            watcher,
             subscriptions,
             segment_errors,
             aborts,

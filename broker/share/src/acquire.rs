@@ -10,7 +10,7 @@ use bytes::Bytes;
 use futures_util::future::join_all;
 use metadata::{LeaderEpoch, Offset, PartitionId};
 use record::AbortFilter;
-use replica::{Read, ReadError, ReadLimits, ReadPart};
+use replica::{Read, ReadError, ReadLimits, ReadOutcome, ReadPart};
 use runtime::time::Instant;
 use runtime::{Mutant, task};
 use share_coordinator::{AcquireLimits, AcquiredRange, FetchedBatch};
@@ -171,7 +171,8 @@ async fn acquire(
             read => read?,
         };
         if read.bytes == 0 || (progress.has_records && read.bytes > limits.bytes_max) {
-            return Ok(Attempt::Nothing(Seen { is_loading: read.is_loading, ..seen }));
+            let is_loading = read.outcome == ReadOutcome::Loading;
+            return Ok(Attempt::Nothing(Seen { is_loading, ..seen }));
         }
         let acquired = take(hosted, member, offset, &read, limits.records);
         if !acquired.ranges.is_empty() {

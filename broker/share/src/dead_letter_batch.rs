@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use record::BatchBuilder;
-use replica::{Read, ReadError};
+use replica::{Read, ReadError, ReadOutcome};
 use share_coordinator::DeadLetters;
 
 use crate::acquire;
@@ -49,7 +49,7 @@ pub(crate) async fn build(
     let mut copies = SourceRecords::new();
     if copies_record {
         match acquire::read(hosted, letters[0].offset, READ_BYTES_MAX, false).await {
-            Ok(read) if read.is_loading => return Err(Failure::Retriable),
+            Ok(read) if read.outcome == ReadOutcome::Loading => return Err(Failure::Retriable),
             Ok(read) => copies = copy(hosted, &read, letters, bytes_max),
             // This record is gone, but the next may not be.
             Err(ReadError::OutOfRange | ReadError::Corrupt) => letters.truncate(1),

@@ -8,10 +8,9 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use context::Sharded;
-use futures_util::future::{Either, select, select_all};
-use metadata::PartitionId;
-use replica::WatchId;
-use runtime::shards::ShardId;
+use futures_util::future::{Either, select};
+use metadata::{Offset, PartitionId};
+use replica::SubscriptionHandle;
 use runtime::time::{Instant, timeout};
 
 use crate::acquire::{Progress, Seen, acquire_parts};
@@ -75,69 +74,32 @@ impl ShareShard {
 
 /// Resolves when any of the partitions may have acquirable records. Safe to cancel.
 async fn wait_for_change(shard: &Rc<ShareShard>, member: &Member, seen: Vec<Seen>) {
-    let id = (shard.context.id, shard.watcher.next_watch());
     let plan = shard.by_shard(seen, |seen| seen.id);
-    let _watches = Watches { shard, id, on: plan.iter().map(|(to, _)| *to).collect() };
-    let changed = plan.into_iter().map(|(to, seen)| {
+    let mut subscription = shard.subscriptions.open();
+    let handle = subscription.extend_to(plan.iter().map(|(to, _)| *to));
+
+    for (to, seen) in plan {
         let member = member.clone();
-        Box::pin(shard.on(to, move |there| watch(&there, &member, id, &seen)))
-    });
-    select_all(changed).await;
+        let handle = handle.clone();
+        shard.send_to(to, move |there| subscribe(there, &member, &handle, &seen));
+    }
+    subscription.changed().await;
 }
 
-/// Extends a watch of the partitions' high watermarks to the share partitions. The call registers
-/// it, not the first poll, so that a later end message always finds it.
-fn watch(
-    shard: &ShareShard,
-    member: &Member,
-    id: WatchId,
-    seen: &[Seen],
-) -> impl Future<Output = ()> + use<> {
-    let watcher = &shard.watcher;
-    let high_watermarks = seen.iter().filter_map(|it| Some((it.id, it.high_watermark?)));
-    let ended = watcher.watch(id, high_watermarks.collect());
-    let mut registration = Registration { id, with: Vec::new() };
+/// Subscribes to the share partitions, and to the partitions whose new records would help. One that
+/// has changed since the fetch saw it notifies the subscription at once.
+fn subscribe(shard: &ShareShard, member: &Member, handle: &SubscriptionHandle, seen: &[Seen]) {
+    let awaiting_records = seen.iter().filter(|it| it.high_watermark.is_some()).map(|it| it.id);
+    let signal = shard.subscriptions.subscribe(handle, awaiting_records);
+
     for seen in seen {
+        let current = shard.led(seen.id).map(|it| Offset(it.state().high_watermark()));
+        let has_records = seen.high_watermark.is_some_and(|before| current != Ok(before));
         match Hosted::find(shard, &member.group_id, seen.id) {
-            Ok(Some(hosted)) if hosted.last_wake() == seen.last_wake => {
-                hosted.watches.borrow_mut().insert(id);
-                registration.with.push(hosted);
+            Ok(Some(hosted)) if hosted.last_wake() == seen.last_wake && !has_records => {
+                hosted.wait_for_change(&signal);
             }
-            _ => watcher.end_watch(id),
-        }
-    }
-    async move {
-        ended.await;
-        drop(registration);
-    }
-}
-
-/// Guard that removes a watch from its share partitions.
-struct Registration {
-    id: WatchId,
-    with: Vec<Rc<Hosted>>,
-}
-
-impl Drop for Registration {
-    fn drop(&mut self) {
-        for hosted in &self.with {
-            hosted.watches.borrow_mut().remove(&self.id);
-        }
-    }
-}
-
-/// Guard that ends the watches of one wait on all its shards, however the wait ends.
-struct Watches<'a> {
-    shard: &'a Rc<ShareShard>,
-    id: WatchId,
-    on: Vec<ShardId>,
-}
-
-impl Drop for Watches<'_> {
-    fn drop(&mut self) {
-        let id = self.id;
-        for to in &self.on {
-            self.shard.send_to(*to, move |there| there.watcher.end_watch(id));
+            _ => signal.note_change(seen.id),
         }
     }
 }

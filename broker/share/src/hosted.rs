@@ -5,7 +5,6 @@
 //! waiting fetches.
 
 use std::cell::{Cell, RefCell};
-use std::collections::BTreeSet;
 use std::rc::{Rc, Weak};
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,7 +12,7 @@ use std::time::Duration;
 use config::ShareGroupConfig;
 use limiter::{Holding, Requester};
 use metadata::PartitionId;
-use replica::{ReadError, WatchId};
+use replica::{FetchSignal, ReadError};
 use runtime::sync::{Notify, Semaphore};
 use runtime::task::{self, Class};
 use runtime::time::{Instant, timeout};
@@ -36,8 +35,8 @@ pub(crate) struct Hosted {
     /// The average size of the records in the last read.
     pub record_bytes: Cell<usize>,
     pub is_writing_dead_letters: Cell<bool>,
-    /// The fetches that wait for acquirable records.
-    pub watches: RefCell<BTreeSet<WatchId>>,
+    /// The fetches that wait for acquirable records. A signal ends with its fetch's wait.
+    waiting: RefCell<Vec<Weak<FetchSignal>>>,
     /// `None` while loading.
     machine: RefCell<Option<SharePartition>>,
     closed: Cell<Option<ShareGroupError>>,
@@ -96,14 +95,14 @@ impl Hosted {
             read_lock: Semaphore::new(1),
             record_bytes: Cell::new(RECORD_BYTES_INITIAL),
             is_writing_dead_letters: Cell::default(),
-            watches: RefCell::default(),
+            waiting: RefCell::default(),
             machine: RefCell::default(),
             closed: Cell::default(),
             revision: Cell::default(),
             stored_revision: Cell::default(),
             validating_revision: Cell::default(),
             stored: Notify::new(),
-            last_wake: Cell::new(shard.watcher.next_watch()),
+            last_wake: Cell::new(shard.next_wake()),
             last_used: Cell::new(Instant::now()),
             _holding: pool.hold(1, holder()),
         });
@@ -191,11 +190,22 @@ impl Hosted {
 
     /// How long no request has used or waited for the share partition.
     pub fn idle_time(&self) -> Duration {
-        if self.watches.borrow().is_empty() {
-            self.last_used.get().elapsed()
-        } else {
-            Duration::ZERO
+        if self.waiting.borrow().iter().any(|signal| signal.strong_count() > 0) {
+            return Duration::ZERO;
         }
+        self.last_used.get().elapsed()
+    }
+
+    /// Fires `signal` at the next event that may make records acquirable.
+    pub fn wait_for_change(&self, signal: &Rc<FetchSignal>) {
+        let mut waiting = self.waiting.borrow_mut();
+        // Only before it would grow, and with room for as many again, so that the cost is constant.
+        if waiting.len() == waiting.capacity() {
+            waiting.retain(|signal| signal.strong_count() > 0);
+            let live = waiting.len();
+            waiting.reserve(live);
+        }
+        waiting.push(Rc::downgrade(signal));
     }
 
     /// Fails the waiting and all later requests with `error`.
@@ -222,9 +232,10 @@ impl Hosted {
     }
 
     fn wake_fetches(&self) {
-        let watcher = &self.shard.watcher;
-        self.last_wake.set(watcher.next_watch());
-        self.watches.take().into_iter().for_each(|watch| watcher.end_watch(watch));
+        self.last_wake.set(self.shard.next_wake());
+        for signal in self.waiting.take().iter().filter_map(Weak::upgrade) {
+            signal.note_change(self.id);
+        }
     }
 }
 

@@ -12,8 +12,8 @@ use groups::GroupShard;
 use metadata::{ConfigResource, PartitionId, TopicId};
 use record::Scratch;
 use replica::{
-    Appender, OffsetLookup, Partition, PartitionReader, Partitions, ReadError, TrafficCounters,
-    Watcher,
+    Appender, OffsetLookup, Partition, PartitionReader, Partitions, ReadError, Subscriptions,
+    TrafficCounters,
 };
 use runtime::shards::ShardId;
 use runtime::time::Instant;
@@ -44,7 +44,7 @@ pub struct ShareShard {
     pub(crate) images: Images,
     pub(crate) partitions: Partitions,
     pub(crate) traffic: Rc<TrafficCounters>,
-    pub(crate) watcher: Rc<Watcher>,
+    pub(crate) subscriptions: Rc<Subscriptions>,
     pub(crate) reader: Rc<PartitionReader>,
     pub(crate) lookups: Rc<OffsetLookup>,
     pub(crate) scratch: Rc<RefCell<Scratch>>,
@@ -64,6 +64,7 @@ pub struct ShareShard {
     /// overrides share the entry of the empty id, which bounds the map.
     configs: RefCell<BTreeMap<String, Rc<ShareGroupConfig>>>,
     configs_version: Cell<u64>,
+    wakes: Cell<u64>,
     created: Instant,
 }
 
@@ -83,7 +84,7 @@ impl ShareShard {
             images: replicas.images.clone(),
             partitions: replicas.partitions.clone(),
             traffic: replicas.traffic.clone(),
-            watcher: replicas.watcher.clone(),
+            subscriptions: replicas.subscriptions.clone(),
             reader: replicas.reader.clone(),
             lookups: replicas.lookups.clone(),
             scratch: replicas.scratch.clone(),
@@ -98,10 +99,16 @@ impl ShareShard {
             topic_creation_log: LogRateLimiter::default(),
             configs: RefCell::default(),
             configs_version: Cell::default(),
+            wakes: Cell::default(),
             created: Instant::now(),
         });
         crate::leader_call::register(&shard);
         shard
+    }
+
+    /// A number for an event that may have made records acquirable; unique on this shard.
+    pub(crate) fn next_wake(&self) -> u64 {
+        self.wakes.replace(self.wakes.get() + 1)
     }
 
     /// The effective configs of a group.

@@ -19,7 +19,7 @@ use metadata::{LeaderEpoch, Offset, PartitionId};
 use remote_log::{Aborted, RemoteLog};
 use replica::{
     ColdReader, FoundOffset, LookupError, Partition, Partitions, Read, ReadBudget, ReadError,
-    ReadLimits, ReadPart, StoredRead, diverging, empty_read,
+    ReadLimits, ReadOutcome, ReadPart, StoredRead, diverging, empty_read,
 };
 use runtime::time::timeout;
 
@@ -75,9 +75,9 @@ impl ColdReader for RemoteReader {
             return Err(if is_retained { ReadError::NotAvailable } else { failed });
         };
         let bytes_max = part.bytes_max.ok_or(ReadError::NegativeLimit)?.min(budget.bytes_left());
-        let mut read = Read { has_more: true, ..empty_read(&state) };
+        let mut read = Read { outcome: ReadOutcome::HasMore, ..empty_read(&state) };
         if !budget.reads_files() {
-            return Ok(Read { is_deferred: true, ..read });
+            return Ok(Read { outcome: ReadOutcome::Deferred, ..read });
         }
         let offset_end = remote_end.min(read.high_watermark.0);
         let mut cold = ColdRead {
@@ -97,7 +97,9 @@ impl ColdReader for RemoteReader {
                 Err(_) if read.bytes > 0 => break,
                 Err(Miss::Corrupt) => return Err(ReadError::Corrupt),
                 Err(Miss::Missing) => return Err(ReadError::Storage),
-                Err(Miss::Pending | Miss::Failed) => return Ok(Read { is_loading: true, ..read }),
+                Err(Miss::Pending | Miss::Failed) => {
+                    return Ok(Read { outcome: ReadOutcome::Loading, ..read });
+                }
             };
             let last = records.last().and_then(|bytes| record::batches(bytes).last()?.ok());
             let Some(offset) = last.map(|batch| batch.header.next_offset()) else { break };

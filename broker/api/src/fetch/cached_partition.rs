@@ -1,4 +1,4 @@
-//! What a fetch session remembers about one partition.
+//! What a fetch session, or the last fetch of a connection, remembers about one partition.
 
 use std::rc::Rc;
 
@@ -30,6 +30,8 @@ pub struct CachedPartition {
     pub last_fetched_epoch: i32,
     /// High watermark in the last response; -1 forces the partition into the next response.
     pub sent_high_watermark: i64,
+    /// Last stable offset in the last response.
+    pub sent_last_stable_offset: i64,
     /// Log start offset in the last response.
     pub sent_log_start_offset: i64,
     /// Partitions are read in the order of their ranks.
@@ -54,6 +56,7 @@ impl CachedPartition {
             current_leader_epoch,
             last_fetched_epoch,
             sent_high_watermark: -1,
+            sent_last_stable_offset: -1,
             sent_log_start_offset: -1,
             rank: 0,
             idle_offset: None,
@@ -61,18 +64,30 @@ impl CachedPartition {
         }
     }
 
-    /// Takes the parameters of an incremental request.
+    /// Takes the parameters of the next request.
     pub(super) fn update(&mut self, requested: CachedPartition) {
-        // Only a read can check an epoch.
-        if requested.current_leader_epoch != self.current_leader_epoch
-            || requested.last_fetched_epoch >= 0
-        {
+        if self.needs_epoch_check(&requested) {
             self.idle_offset = None;
         }
         self.fetch_offset = requested.fetch_offset;
         self.bytes_max = requested.bytes_max;
         self.current_leader_epoch = requested.current_leader_epoch;
         self.last_fetched_epoch = requested.last_fetched_epoch;
+    }
+
+    /// Whether only a read can tell if the epochs of `requested` are valid.
+    fn needs_epoch_check(&self, requested: &CachedPartition) -> bool {
+        if requested.current_leader_epoch != self.current_leader_epoch {
+            return true;
+        }
+        if requested.last_fetched_epoch < 0 {
+            return false;
+        }
+
+        // The current epoch has no end, so the client cannot have read beyond it.
+        let may_pass_epoch_end = requested.fetch_offset != self.fetch_offset
+            && requested.last_fetched_epoch != requested.current_leader_epoch;
+        requested.last_fetched_epoch != self.last_fetched_epoch || may_pass_epoch_end
     }
 
     /// Whether a read would add nothing to a response.
@@ -91,6 +106,7 @@ impl CachedPartition {
     /// Records a state that the client has, or is being sent.
     pub(super) fn remember(&mut self, sent: &SentState) {
         self.sent_high_watermark = if sent.failed { -1 } else { sent.high_watermark };
+        self.sent_last_stable_offset = sent.last_stable_offset;
         self.sent_log_start_offset = sent.log_start_offset;
         self.idle_offset = sent.end_offset;
         self.has_backlog = sent.has_backlog;
@@ -105,6 +121,8 @@ pub type Partitions = IndexMap<PartitionKey, CachedPartition, BuildHasher>;
 pub struct SentState {
     /// High watermark in the response.
     pub high_watermark: i64,
+    /// Last stable offset in the response.
+    pub last_stable_offset: i64,
     /// Log start offset in the response.
     pub log_start_offset: i64,
     /// Bytes of records.
@@ -119,4 +137,31 @@ pub struct SentState {
     /// The offset up to which the client can read, if only a notified change can alter the result
     /// of a read there.
     pub end_offset: Option<i64>,
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Whether a partition whose read at `before` reached offset 9 is idle for a request `after`.
+    /// Each has a fetch offset, a current leader epoch and a last fetched epoch.
+    fn stays_idle(before: (i64, i32, i32), after: (i64, i32, i32)) -> bool {
+        let requested =
+            |(offset, current, last)| CachedPartition::requested(offset, 1, current, last);
+        let mut cached = CachedPartition { idle_offset: Some(9), ..requested(before) };
+        cached.update(requested(after));
+        cached.is_idle()
+    }
+
+    #[test]
+    fn a_partition_is_read_again_unless_an_earlier_read_has_checked_its_epochs() {
+        assert!(stays_idle((5, 3, -1), (9, 3, -1)));
+        assert!(stays_idle((9, 3, 2), (9, 3, 2)));
+        assert!(stays_idle((5, 3, 3), (9, 3, 3)));
+
+        assert!(!stays_idle((9, 3, -1), (9, 4, -1)), "another current epoch");
+        assert!(!stays_idle((9, 3, 3), (9, 3, 2)), "another last fetched epoch");
+        assert!(!stays_idle((5, 3, 2), (9, 3, 2)), "epoch 2 may end before offset 9");
+        assert!(!stays_idle((5, 3, 3), (8, 3, 3)), "offset 8 has a record");
+    }
 }

@@ -1,8 +1,7 @@
-//! A fetch across shards: read from all of them, then respond, or wait and read again.
+//! One read of a fetch across shards, and whether the fetch responds or waits after it.
 //!
-//! Runs on the shard that serves the connection. A tail read costs one message per shard; a wait
-//! costs one per remote shard, and one more to end it. A session with a watch waits without
-//! messages (`session_watch.rs`).
+//! Runs on the shard that serves the connection. A tail read costs a message to each shard with due
+//! partitions, and its reply. The wait costs none (`session_watch.rs`).
 //!
 //! The fetch completes when Kafka's `DelayedFetch` would: on enough bytes, any error, a diverging
 //! epoch, a preferred read replica, or the deadline. It also completes when more data exists than
@@ -12,10 +11,9 @@
 use std::rc::Rc;
 use std::time::Duration;
 
-use context::Sharded;
-use futures_util::future::{Either, select, select_all};
-use metadata::{Offset, PartitionId};
-use replica::{ReadBudget, ReadError, ReadLimits, ReadPart, ReadResult, ReplicaShard, WatchId};
+use replica::{
+    Read, ReadBudget, ReadError, ReadLimits, ReadOutcome, ReadPart, ReadResult, SubscriptionHandle,
+};
 use runtime::shards::ShardId;
 use runtime::time::Instant;
 use server::ReadPace;
@@ -36,18 +34,14 @@ pub type Plan = [(ShardId, Vec<ReadPart>)];
 pub struct Fetched<'a> {
     /// In no particular order; each result carries its slot.
     pub results: Vec<ReadResult>,
-    /// Maximum record bytes in the response: the requested limit, or less if the shard's budget is
-    /// short.
-    pub bytes_max: usize,
-    /// The memory of the records. `None` if the connection ended first; there are no results then.
-    pub budget: Option<ResponseBudget<'a>>,
+    /// The memory of the records. Its limit is the requested one, or less if the shard is short.
+    pub budget: ResponseBudget<'a>,
     /// If the fetch cannot complete yet, the longest wait before its next read. The results then
     /// have no records.
     pub wait: Option<Duration>,
 }
 
-/// The state of one fetch between its reads. In its methods, `gone` resolves when the client
-/// disconnects, which ends the fetch early.
+/// The state of one fetch between its reads.
 pub struct LongPoll {
     pub limits: ReadLimits,
     pace: ReadPace,
@@ -60,50 +54,37 @@ impl LongPoll {
         LongPoll { limits, pace, loading_since: None }
     }
 
-    /// Reads the planned partitions, repeating until the fetch can complete.
-    ///
-    /// If they are the due partitions of a `session` with a watch, it reads only once, because the
-    /// next read needs another plan; see [`Fetched::wait`].
+    /// Reads the due `partitions`, of which `plan` was made. `gone` resolves when the client
+    /// disconnects, which ends the wait for memory.
     pub async fn fetch<'a>(
         &mut self,
         shard: &'a Rc<ApiShard>,
         plan: &Plan,
-        session: Option<&mut SessionPartitions>,
+        partitions: &mut SessionPartitions,
         gone: impl Future<Output = ()>,
-    ) -> Fetched<'a> {
-        let mut gone = std::pin::pin!(gone);
-        let has_idle = session.as_ref().is_some_and(|it| it.due().len() < it.all().len());
-        let subscription = session.and_then(|session| session.subscribe(plan));
-        loop {
-            if !wait_for_room(shard, self.pace, gone.as_mut()).await {
-                return Fetched { results: Vec::new(), bytes_max: 0, budget: None, wait: None };
-            }
-            let (mut results, mut budget) = read(shard, plan, self.limits, subscription).await;
-            let bytes_max = budget.bytes_max();
-            let may_change = has_idle || !plan.is_empty();
-            let Some(wait) = self.next_wait(shard, &results).filter(|_| may_change) else {
-                budget.settle(results.iter().flat_map(|(_, it)| it).map(|read| read.bytes).sum());
-                let results = results.into_iter().map(reject_if_ahead).collect();
-                return Fetched { results, bytes_max, budget: Some(budget), wait: None };
-            };
+    ) -> Option<Fetched<'a>> {
+        if !wait_for_room(shard, self.pace, gone).await {
+            return None;
+        }
+
+        let subscription = partitions.subscribe(plan);
+        let (mut results, mut budget) = read(shard, plan, self.limits, subscription.as_ref()).await;
+
+        let may_change = !plan.is_empty() || partitions.due().len() < partitions.all().len();
+        let wait = if may_change { self.next_wait(shard, &results) } else { None };
+        if wait.is_some() {
             budget.release();
             results.iter_mut().for_each(drop_records);
-            if subscription.is_some() {
-                return Fetched { results, bytes_max, budget: Some(budget), wait: Some(wait) };
-            }
-            let client_is_gone = {
-                let changed = wait_for_update(&shard.replicas, plan, &results, wait);
-                matches!(select(std::pin::pin!(changed), gone.as_mut()).await, Either::Right(_))
-            };
-            if client_is_gone {
-                return Fetched { results, bytes_max, budget: Some(budget), wait: None };
-            }
+        } else {
+            budget.settle(reads(&results).map(|read| read.bytes).sum());
+            results.iter_mut().for_each(reject_if_ahead);
         }
+        Some(Fetched { results, budget, wait })
     }
 
     /// The longest wait before the next read, or `None` if these results complete the fetch.
     fn next_wait(&mut self, shard: &ApiShard, results: &[ReadResult]) -> Option<Duration> {
-        let is_loading = results.iter().flat_map(|(_, result)| result).any(|read| read.is_loading);
+        let is_loading = reads(results).any(|read| read.outcome == ReadOutcome::Loading);
         if is_due(results, if is_loading { 1 } else { self.limits.bytes_min }) {
             return None;
         }
@@ -111,7 +92,7 @@ impl LongPoll {
         if is_loading {
             let began = *self.loading_since.get_or_insert_with(Instant::now);
             let wait_max = shard.replicas.images.settings().remote.fetch_wait_max;
-            // A load that ends before the watch begins wakes no task, so the fetch also polls.
+            // Nothing wakes the fetch when the cache has room again, or a failed load may be repeated.
             let poll = began.elapsed().clamp(LOAD_POLL_MIN, LOAD_POLL_MAX);
             wait = wait.max(wait_max.saturating_sub(began.elapsed())).min(poll);
         }
@@ -124,7 +105,7 @@ async fn read<'a>(
     shard: &'a Rc<ApiShard>,
     plan: &Plan,
     limits: ReadLimits,
-    subscription: Option<WatchId>,
+    subscription: Option<&SubscriptionHandle>,
 ) -> (Vec<ReadResult>, ResponseBudget<'a>) {
     let parts = plan.iter().flat_map(|(_, parts)| parts);
     let partition_limits_sum = parts.map(|part| part.bytes_max.unwrap_or(0)).sum();
@@ -143,7 +124,11 @@ async fn read<'a>(
     (results, budget)
 }
 
-/// A waiting fetch holds no records; it reads everything again when it wakes up.
+fn reads(results: &[ReadResult]) -> impl Iterator<Item = &Read> {
+    results.iter().flat_map(|(_, result)| result)
+}
+
+/// A waiting fetch holds no records; it reads them again when it wakes up.
 fn drop_records((_, result): &mut ReadResult) {
     if let Ok(read) = result {
         read.drop_records();
@@ -151,20 +136,20 @@ fn drop_records((_, result): &mut ReadResult) {
 }
 
 /// If a follower has not reached the fetch offset in time, redirects the consumer to the leader.
-fn reject_if_ahead((slot, result): ReadResult) -> ReadResult {
-    match result {
-        Ok(read) if read.is_ahead => (slot, Err(ReadError::NotAvailable)),
-        result => (slot, result),
+fn reject_if_ahead((_, result): &mut ReadResult) {
+    if result.as_ref().is_ok_and(|read| read.outcome == ReadOutcome::Ahead) {
+        *result = Err(ReadError::NotAvailable);
     }
 }
 
 fn is_due(results: &[ReadResult], bytes_min: usize) -> bool {
-    let (mut bytes, mut has_more) = (0, false);
+    let mut bytes = 0;
+    let mut has_more = false;
     for (_, result) in results {
         match result {
-            Ok(read) if read.diverging.is_none() && read.preferred.is_none() => {
+            Ok(read) if !read.outcome.redirects() => {
                 bytes += read.bytes;
-                has_more |= read.has_more;
+                has_more |= read.outcome.has_more();
             }
             _ => return true,
         }
@@ -172,66 +157,15 @@ fn is_due(results: &[ReadResult], bytes_min: usize) -> bool {
     bytes >= bytes_min || (has_more && bytes > 0)
 }
 
-/// Resolves at the first update from any shard of the plan, or after `wait`. Safe to cancel.
-async fn wait_for_update(
-    shard: &Rc<ReplicaShard>,
-    plan: &Plan,
-    results: &[ReadResult],
-    wait: Duration,
-) {
-    let watches = Watches { shard, plan, id: (shard.shard.id, shard.watcher.next_watch()) };
-    if let [(to, parts)] = plan
-        && *to == shard.shard.id
-    {
-        // The results of one shard are in the order of its parts.
-        let seen = parts.iter().zip(results).map(|(part, it)| (part.partition, high_watermark(it)));
-        let changed = shard.watcher.watch(watches.id, seen.collect());
-        let _ = runtime::time::timeout(wait, changed).await;
-        return;
-    }
-    let slots = results.iter().map(|(slot, _)| *slot as usize + 1).max().unwrap_or(0);
-    let mut high_watermarks = vec![Offset::NONE; slots];
-    for result in results {
-        high_watermarks[result.0 as usize] = high_watermark(result);
-    }
-    let seen = |parts: &[ReadPart]| -> Vec<(PartitionId, Offset)> {
-        parts.iter().map(|p| (p.partition, high_watermarks[p.slot as usize])).collect()
-    };
-    let changed = plan.iter().map(|(to, parts)| {
-        let (id, parts) = (watches.id, seen(parts));
-        Box::pin(shard.on(*to, move |there| there.watcher.watch(id, parts)))
-    });
-    let _ = runtime::time::timeout(wait, select_all(changed)).await;
-}
-
-fn high_watermark((_, result): &ReadResult) -> Offset {
-    result.as_ref().map_or(Offset::NONE, |read| read.high_watermark)
-}
-
-/// Guard that ends the watches of one wait, however the wait ends.
-struct Watches<'a> {
-    shard: &'a Rc<ReplicaShard>,
-    plan: &'a Plan,
-    id: WatchId,
-}
-
-impl Drop for Watches<'_> {
-    fn drop(&mut self) {
-        let id = self.id;
-        for (to, _) in self.plan {
-            self.shard.send_to(*to, move |there| there.watcher.end_watch(id));
-        }
-    }
-}
-
 #[cfg(test)]
 mod tests {
-    use std::future::{pending, ready};
-
     use cluster::ClusterShard;
+    use context::Sharded;
+    use futures_util::FutureExt;
     use groups::GroupService;
-    use metadata::LeaderEpoch;
-    use replica::fixture::{TOPIC, on_a_shard, on_two_shards};
+    use metadata::{LeaderEpoch, Offset, PartitionId};
+    use replica::ReplicaShard;
+    use replica::fixture::{TOPIC, on_two_shards};
     use transactions::Transactions;
 
     use super::*;
@@ -261,39 +195,24 @@ mod tests {
         ApiShard::new(&cluster, &groups, &transactions, &recovery::Recovery::new(&cluster))
     }
 
-    fn poll(wait: Duration) -> LongPoll {
-        let limits = ReadLimits {
+    fn limits() -> ReadLimits {
+        ReadLimits {
             bytes_max: 1_000,
             bytes_min: 1,
             read_committed: false,
             from_any_replica: true,
-            deadline: Instant::now() + wait,
-        };
-        LongPoll::new(limits, ReadPace::Prompt)
+            deadline: Instant::now(),
+        }
     }
 
-    /// The watches and subscriptions of a shard, and the polls registered with its partition.
+    /// The subscriptions of a shard, and the signals registered with its partition.
     async fn remembered(shard: &Rc<ApiShard>, on: u16) -> (usize, usize) {
         let count = move |there: Rc<ReplicaShard>| async move {
             let partition = PartitionId { topic: TOPIC, index: i32::from(on) };
             let polls = there.partitions.get(partition).unwrap().waiters.borrow().polls();
-            (there.watcher.count() + there.subscriptions.count(), polls)
+            (there.subscriptions.count(), polls)
         };
         shard.replicas.on(ShardId(on), count).await
-    }
-
-    #[test]
-    fn finished_polls_leave_no_state_on_an_idle_partition() {
-        on_a_shard(|bench| async move {
-            let (shard, plan) = (&api(&bench.shard), plan(&[0]));
-            for _ in 0..3 {
-                poll(Duration::from_millis(1)).fetch(shard, &plan, None, pending()).await;
-                assert_eq!(remembered(shard, 0).await, (0, 0));
-            }
-            let leaves = async { assert_eq!(remembered(shard, 0).await, (1, 1)) };
-            poll(Duration::MAX).fetch(shard, &plan, None, leaves).await;
-            assert_eq!(remembered(shard, 0).await, (0, 0));
-        });
     }
 
     #[test]
@@ -301,9 +220,9 @@ mod tests {
         on_two_shards(|shard| async move {
             let (shard, plan) = (api(&shard), plan(&[0, 1]));
             let mut subscription = shard.replicas.subscriptions.open();
-            let id = subscription.extend_to(shard.shards());
+            let handle = subscription.extend_to(shard.shards());
             for _ in 0..2 {
-                read(&shard, &plan, poll(Duration::ZERO).limits, Some(id)).await;
+                read(&shard, &plan, limits(), Some(&handle)).await;
                 assert_eq!(remembered(&shard, 0).await, (1, 1));
                 assert_eq!(remembered(&shard, 1).await, (1, 1));
             }
@@ -314,18 +233,19 @@ mod tests {
     }
 
     #[test]
-    fn a_disconnect_ends_a_remote_watch_even_if_it_has_just_started() {
+    fn a_subscription_that_ends_during_its_first_read_leaves_nothing_on_any_shard() {
         on_two_shards(|shard| async move {
-            let (shard, plan) = (api(&shard), plan(&[0, 1]));
-            let leaves = async {
-                assert_eq!(remembered(&shard, 0).await, (1, 1));
-                assert_eq!(remembered(&shard, 1).await, (1, 1));
-            };
-            poll(Duration::MAX).fetch(&shard, &plan, None, leaves).await;
-            assert_eq!(remembered(&shard, 1).await, (0, 0));
-            poll(Duration::MAX).fetch(&shard, &plan, None, ready(())).await;
-            assert_eq!(remembered(&shard, 1).await, (0, 0));
+            let shard = api(&shard);
+            let plan = plan(&[0, 1]);
+            let mut subscription = shard.replicas.subscriptions.open();
+            let handle = subscription.extend_to(shard.shards());
+
+            let unfinished = read(&shard, &plan, limits(), Some(&handle)).now_or_never();
+            assert!(unfinished.is_none());
+            drop(subscription);
+
             assert_eq!(remembered(&shard, 0).await, (0, 0));
+            assert_eq!(remembered(&shard, 1).await, (0, 0));
         });
     }
 }

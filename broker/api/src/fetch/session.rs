@@ -9,6 +9,7 @@
 //! for [`EVICTION_MS`]. If there are none, it grows by up to a quarter for the clients that have
 //! room in the node's pools; other fetches are served without a session (session id 0). A
 //! session that migrates or grows and does not fit is dropped, and its client opens a new one.
+//! The partitions that sessions leave of the limit hold the [`LastFetches`] of other clients.
 //!
 //! Invariants: an incremental request changes the session only if its epoch matches; a partition
 //! that returned records moves to the end of the order, so no partition starves.
@@ -19,13 +20,12 @@ use limiter::{Holder, Holding, Pool};
 use metadata::TopicId;
 use runtime::collections::HashMap;
 
-use super::cached_partition::{CachedPartition, PartitionKey, Partitions, SentState};
-use super::session_partitions::SessionPartitions;
+use super::cached_partition::{CachedPartition, PartitionKey, Partitions};
+use super::last_fetches::LastFetches;
+use super::session_partitions::{SessionPartitions, has_long_names};
 
 /// `min.incremental.fetch.session.eviction.ms`.
 pub const EVICTION_MS: u64 = 120_000;
-/// Maximum length of a topic name. Sessions also cache unknown topics, but never longer names.
-const NAME_BYTES_MAX: usize = 249;
 
 /// Why a session request is rejected; becomes the response's top-level error.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -41,64 +41,47 @@ pub enum SessionError {
     TopicIds,
 }
 
-/// How one fetch request is served.
-#[derive(Debug)]
-pub enum FetchContext {
-    /// Without a session.
-    Sessionless(Partitions),
+/// How a fetch request relates to a session.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum FetchKind {
+    /// The request lists all partitions, and wants no session.
+    Sessionless,
     /// The request lists all partitions; the response opens a session if the cache has space.
-    Full {
-        /// The requested partitions.
-        partitions: Partitions,
+    Opening {
         /// The request names topics by id.
         uses_topic_ids: bool,
     },
-    /// An incremental fetch of an existing session's partitions.
+    /// The request and the response of an existing session list only what has changed.
     Incremental {
         /// The session id.
         id: i32,
-        /// The session's partitions, lent to this request.
-        partitions: SessionPartitions,
     },
 }
 
-impl FetchContext {
-    /// All partitions of the request or its session.
-    pub fn partitions(&self) -> &Partitions {
-        match self {
-            FetchContext::Sessionless(partitions) | FetchContext::Full { partitions, .. } => {
-                partitions
-            }
-            FetchContext::Incremental { partitions, .. } => partitions.all(),
+impl FetchKind {
+    /// The kind of a request with this session epoch, unless it is incremental.
+    pub fn of_full_request(session_epoch: i32, uses_topic_ids: bool) -> Option<FetchKind> {
+        const INITIAL_EPOCH: i32 = 0;
+        const FINAL_EPOCH: i32 = -1;
+        match session_epoch {
+            INITIAL_EPOCH => Some(FetchKind::Opening { uses_topic_ids }),
+            FINAL_EPOCH => Some(FetchKind::Sessionless),
+            _ => None,
         }
     }
 
-    /// The session of an incremental fetch.
-    pub fn session(&mut self) -> Option<&mut SessionPartitions> {
-        match self {
-            FetchContext::Sessionless(_) | FetchContext::Full { .. } => None,
-            FetchContext::Incremental { partitions, .. } => Some(partitions),
-        }
+    /// Whether the response includes every partition.
+    pub fn is_full(self) -> bool {
+        !matches!(self, FetchKind::Incremental { .. })
     }
+}
 
-    /// The partitions to read, in order.
-    pub fn due(&self) -> impl ExactSizeIterator<Item = (&PartitionKey, &CachedPartition)> {
-        let positions = match self {
-            FetchContext::Sessionless(_) | FetchContext::Full { .. } => None,
-            FetchContext::Incremental { partitions, .. } => Some(partitions.due()),
-        };
-        let all = self.partitions();
-        (0..positions.map_or(all.len(), <[u32]>::len)).map(move |slot| {
-            let position = positions.map_or(slot, |positions| positions[slot] as usize);
-            all.get_index(position).expect("due partitions are in the session")
-        })
-    }
-
-    /// Whether the response includes only the partitions that changed.
-    #[cfg(test)]
-    pub fn is_incremental(&self) -> bool {
-        matches!(self, FetchContext::Incremental { .. })
-    }
+/// How one fetch request is served.
+#[derive(Debug)]
+pub struct FetchContext {
+    pub kind: FetchKind,
+    /// The partitions of the request, or those that its session has lent to it.
+    pub partitions: SessionPartitions,
 }
 
 #[derive(Debug)]
@@ -133,6 +116,8 @@ pub struct FetchSessions {
     /// The node's pools of slots and of partitions.
     pools: [Pool; 2],
     by_id: HashMap<i32, Session>,
+    /// What stands in for the sessions of clients that have none.
+    pub last_fetches: LastFetches,
 }
 
 impl FetchSessions {
@@ -144,6 +129,7 @@ impl FetchSessions {
             partitions_max: SESSION_PARTITIONS_MAX,
             pools: Default::default(),
             by_id: HashMap::default(),
+            last_fetches: LastFetches::default(),
         }
     }
 
@@ -152,7 +138,10 @@ impl FetchSessions {
         let NodeContext { memory, pools, .. } = node;
         let pools = [pools.fetch_sessions.clone(), pools.fetch_session_partitions.clone()];
         let partitions_max = memory.client_items_max(SESSION_PARTITION_BYTES, self.partitions_max);
-        FetchSessions { partitions_max, pools, ..self }
+
+        let mut sessions = FetchSessions { partitions_max, pools, ..self };
+        sessions.fit_last_fetches();
+        sessions
     }
 
     /// The number of open sessions.
@@ -166,7 +155,12 @@ impl FetchSessions {
         self.by_id.is_empty()
     }
 
-    /// Resolves a request. `named` are the partitions it lists, `forgotten` those it drops.
+    /// Ends a session, as a full request with its id does.
+    pub fn close(&mut self, id: i32) {
+        self.by_id.remove(&id);
+    }
+
+    /// Resolves an incremental request. `named` are the partitions it lists, `forgotten` those it drops.
     ///
     /// # Errors
     /// On a [`SessionError`] the session is unchanged, or dropped if it has outgrown the cache.
@@ -179,15 +173,6 @@ impl FetchSessions {
         forgotten: &[PartitionKey],
         now_ms: u64,
     ) -> Result<FetchContext, SessionError> {
-        const INITIAL_EPOCH: i32 = 0;
-        const FINAL_EPOCH: i32 = -1;
-        if session_epoch == INITIAL_EPOCH || session_epoch == FINAL_EPOCH {
-            self.by_id.remove(&session_id);
-            return Ok(match session_epoch {
-                FINAL_EPOCH => FetchContext::Sessionless(named),
-                _ => FetchContext::Full { partitions: named, uses_topic_ids },
-            });
-        }
         let session = self.by_id.get_mut(&session_id).ok_or(SessionError::NotFound)?;
         if session.uses_topic_ids != uses_topic_ids {
             return Err(SessionError::TopicIds);
@@ -206,15 +191,19 @@ impl FetchSessions {
         session.used_ms = now_ms;
         if session.partitions.all().is_empty() {
             self.by_id.remove(&session_id);
-            return Ok(FetchContext::Sessionless(Partitions::default()));
+            let partitions = SessionPartitions::default();
+            return Ok(FetchContext { kind: FetchKind::Sessionless, partitions });
         }
         let partitions = std::mem::take(&mut session.partitions);
         session.lent = partitions.all().len();
-        if session.lent > before && self.partitions() > self.partitions_limit() {
-            self.by_id.remove(&session_id);
-            return Err(SessionError::NotFound);
+        if session.lent > before {
+            if self.partitions() > self.partitions_limit() {
+                self.by_id.remove(&session_id);
+                return Err(SessionError::NotFound);
+            }
+            self.fit_last_fetches();
         }
-        Ok(FetchContext::Incremental { id: session_id, partitions })
+        Ok(FetchContext { kind: FetchKind::Incremental { id: session_id }, partitions })
     }
 
     /// Returns the partitions that were lent to a request, unless the session has ended.
@@ -224,31 +213,28 @@ impl FetchSessions {
         }
     }
 
-    /// Opens a session for a completed full fetch. Returns the session id, drawn from `random`, or
-    /// 0 if the cache is full.
+    /// Opens a session for a completed full fetch. Returns the session id, drawn from `random`.
+    ///
+    /// # Errors
+    /// Returns the partitions if the cache has no room for them.
     pub fn create(
         &mut self,
         holder: Holder,
-        mut partitions: Partitions,
-        sent: &[SentState],
+        partitions: SessionPartitions,
         uses_topic_ids: bool,
         now_ms: u64,
         mut random: impl FnMut() -> u64,
-    ) -> i32 {
-        let is_kept = !partitions.is_empty() && !has_long_names(&partitions);
-        if !is_kept || !self.make_room(&holder, partitions.len(), now_ms) {
-            return 0;
+    ) -> Result<i32, SessionPartitions> {
+        if !partitions.is_cacheable() || !self.make_room(&holder, partitions.all().len(), now_ms) {
+            return Err(partitions);
         }
-        for (cached, sent) in partitions.values_mut().zip(sent) {
-            cached.remember(sent);
-        }
+
         let id = loop {
             let id = (random() & 0x7fff_ffff) as i32;
             if id != 0 && !self.by_id.contains_key(&id) {
                 break id;
             }
         };
-        let partitions = SessionPartitions::new(partitions);
         let mut session = Session {
             epoch: 1,
             used_ms: now_ms,
@@ -260,7 +246,8 @@ impl FetchSessions {
         };
         session.update_holdings(&self.pools, now_ms);
         self.by_id.insert(id, session);
-        id
+        self.fit_last_fetches();
+        Ok(id)
     }
 
     /// Whether this shard caches the session.
@@ -279,6 +266,7 @@ impl FetchSessions {
         if self.make_room(&session.holder, session.partitions.all().len(), now_ms) {
             session.update_holdings(&self.pools, now_ms);
             self.by_id.insert(id, session);
+            self.fit_last_fetches();
         }
     }
 
@@ -290,6 +278,12 @@ impl FetchSessions {
     /// Brings the pools up to date with the sessions that have changed or become idle.
     pub fn update_holdings(&mut self, now_ms: u64) {
         self.by_id.values_mut().for_each(|session| session.update_holdings(&self.pools, now_ms));
+        self.last_fetches.expire(now_ms);
+        self.fit_last_fetches();
+    }
+
+    fn fit_last_fetches(&mut self) {
+        self.last_fetches.set_room(self.partitions_limit().saturating_sub(self.partitions()));
     }
 
     /// The shard's limit, which falls in proportion to that of the node's pool.
@@ -362,10 +356,6 @@ impl Session {
             holdings: Default::default(),
         }
     }
-}
-
-fn has_long_names(partitions: &Partitions) -> bool {
-    partitions.keys().any(|key| key.topic_name.len() > NAME_BYTES_MAX)
 }
 
 fn next_epoch(epoch: i32) -> i32 {

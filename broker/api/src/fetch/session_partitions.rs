@@ -1,4 +1,4 @@
-//! The partitions of a fetch session, their order, and those that the next read must visit.
+//! The partitions of a fetch or its session, their order, and those that the next read must visit.
 //!
 //! Runs on the shard that serves the connection and does no I/O. With a [`SessionWatch`], the cost
 //! of a request follows the partitions that it names or that have changed.
@@ -8,20 +8,25 @@
 //!
 //! Invariant: while there is a watch, every partition is idle, due or postponed.
 
-use replica::WatchId;
+use replica::{Subscription, SubscriptionHandle};
+use runtime::time::Instant;
 
-use super::cached_partition::{PartitionKey, Partitions, SentState};
+use super::cached_partition::{CachedPartition, PartitionKey, Partitions, SentState};
 use super::long_poll::Plan;
-use super::session_watch::SessionWatch;
+use super::session_watch::{ReadConditions, SessionWatch};
 
 /// A read visits this many partitions with a backlog, and two for each in the last response.
 const BACKLOGS_READ_MIN: usize = 64;
+/// Maximum length of a topic name. Unknown topics are cached too, but never longer names.
+const NAME_BYTES_MAX: usize = 249;
+/// Each shard's part of a watch takes about the memory of this many partitions.
+const PARTITIONS_PER_WATCHED_SHARD: usize = 3;
 
-/// The partitions of one session.
+/// The partitions of one session, or of a fetch without a session.
 #[derive(Debug, Default)]
 pub struct SessionPartitions {
-    all: Partitions,
-    next_rank: u64,
+    pub(super) all: Partitions,
+    pub(super) next_rank: u64,
     /// Positions in `all`. Valid, distinct and in read order only after `select_due`.
     due: Vec<u32>,
     /// The positions that `select_due` has left for a later read.
@@ -55,19 +60,74 @@ impl SessionPartitions {
         &self.due
     }
 
+    /// The partitions at those positions.
+    pub fn selected(&self) -> impl ExactSizeIterator<Item = (&PartitionKey, &CachedPartition)> {
+        self.due.iter().map(|position| self.at(*position))
+    }
+
+    /// The partition at a valid position.
+    pub fn at(&self, position: u32) -> (&PartitionKey, &CachedPartition) {
+        self.all.get_index(position as usize).expect("a selected position has a partition")
+    }
+
+    /// Whether these partitions may be kept for another request.
+    pub(super) fn is_cacheable(&self) -> bool {
+        !self.all.is_empty() && !has_long_names(&self.all)
+    }
+
+    /// The memory in use, as a number of partitions.
+    pub(super) fn size(&self) -> usize {
+        let shards = self.watch().map_or(1, SessionWatch::shards);
+        self.all.len() + PARTITIONS_PER_WATCHED_SHARD * shards
+    }
+
     pub fn watch(&self) -> Option<&SessionWatch> {
         self.watch.as_deref()
     }
 
-    /// Replaces the watch, which makes every partition due.
-    pub fn set_watch(&mut self, watch: Option<SessionWatch>) {
-        if watch.is_some() {
-            self.served = 0;
+    /// Makes sure of a watch that is valid under `conditions` at time `now`. Every partition becomes
+    /// due unless the present watch is valid.
+    pub fn keep_watching(
+        &mut self,
+        conditions: ReadConditions,
+        now: Instant,
+        subscribe: impl FnOnce() -> Subscription,
+    ) {
+        match &mut self.watch {
+            Some(watch) if watch.is_valid(&conditions, now) => return,
+            Some(watch) => watch.renew(conditions),
+            None => self.watch = Some(Box::new(SessionWatch::new(subscribe(), conditions))),
         }
+        self.served = 0;
+        self.mark_all_changed();
+    }
+
+    /// Ends the watch, if there is one.
+    pub fn stop_watching(&mut self) {
+        self.watch = None;
+    }
+
+    /// Makes sure that the next selection has every partition that has changed by now, also if its
+    /// notification has not arrived.
+    pub fn include_changes_in_flight(&mut self) {
+        let positions = self.watch().map(SessionWatch::possible_changes).unwrap_or_default();
+        for position in positions {
+            self.mark_changed(position);
+        }
+    }
+
+    fn mark_all_changed(&mut self) {
+        for cached in self.all.values_mut() {
+            cached.idle_offset = None;
+        }
+        self.consider_all();
+    }
+
+    /// Lets the next selection check every partition.
+    pub(super) fn consider_all(&mut self) {
         self.postponed.clear();
-        self.watch = watch.map(Box::new);
-        self.all.values_mut().for_each(|cached| cached.idle_offset = None);
-        self.due = (0..self.all.len() as u32).collect();
+        self.due.clear();
+        self.due.extend(0..self.all.len() as u32);
     }
 
     /// Adds or updates the partitions of an incremental request, and removes the forgotten ones.
@@ -80,12 +140,21 @@ impl SessionPartitions {
             entry.and_modify(|cached| cached.update(requested)).or_insert(requested);
         }
         for key in forgotten {
-            if let Some((position, ..)) = self.all.swap_remove_full(key) {
-                // The last partition has taken this position, which the watch learns from a read.
-                self.mark_changed(position as u32);
+            if let Some(position) = self.all.get_index_of(key) {
+                self.remove(position);
             }
         }
-        // The cache counts only the session's current partitions against its memory.
+        self.release_unused_memory();
+    }
+
+    pub(super) fn remove(&mut self, position: usize) {
+        self.all.swap_remove_index(position);
+        // The last partition has taken this position, which the watch learns from a read.
+        self.mark_changed(position as u32);
+    }
+
+    /// The cache counts only the current partitions against its memory.
+    pub(super) fn release_unused_memory(&mut self) {
         if self.watch().is_some_and(|watch| watch.partitions() > 2 * self.all.len()) {
             self.watch = None;
         }
@@ -109,7 +178,7 @@ impl SessionPartitions {
                 watch.take_changes().for_each(|position| self.mark_changed(position));
                 self.watch = Some(watch);
             }
-            None => self.set_watch(None),
+            None => self.mark_all_changed(),
         }
         self.due.extend(std::mem::take(&mut self.postponed));
         let all = &self.all;
@@ -139,11 +208,25 @@ impl SessionPartitions {
     }
 
     /// The subscription that a read of the due partitions must extend, if there is one.
-    pub fn subscribe(&mut self, plan: &Plan) -> Option<WatchId> {
+    pub fn subscribe(&mut self, plan: &Plan) -> Option<SubscriptionHandle> {
         Some(self.watch.as_mut()?.extend_to(plan, &self.due))
     }
 
-    /// Records a read of the due partitions after which the fetch goes on waiting.
+    /// Extends the selection to all partitions, in order. Returns the previous selection.
+    pub fn select_all(&mut self) -> Vec<u32> {
+        let mut all: Vec<u32> = (0..self.all.len() as u32).collect();
+        all.sort_by_key(|position| self.all[*position as usize].rank);
+        std::mem::replace(&mut self.due, all)
+    }
+
+    /// Records a read of the due partitions of a full fetch, whose response includes them anyway.
+    pub fn record_read(&mut self, read: impl IntoIterator<Item = SentState>) {
+        for (position, state) in self.due.iter().zip(read) {
+            self.all[*position as usize].remember(&state);
+        }
+    }
+
+    /// Records a read of the due partitions after which an incremental fetch goes on waiting.
     pub fn record_unsent(&mut self, read: impl IntoIterator<Item = SentState>) {
         for (position, state) in self.due.iter().zip(read) {
             let cached = &mut self.all[*position as usize];
@@ -164,4 +247,8 @@ impl SessionPartitions {
         }
         is_included
     }
+}
+
+pub(super) fn has_long_names(partitions: &Partitions) -> bool {
+    partitions.keys().any(|key| key.topic_name.len() > NAME_BYTES_MAX)
 }

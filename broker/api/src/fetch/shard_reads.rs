@@ -11,7 +11,9 @@ use std::rc::Rc;
 
 use context::Sharded;
 use futures_util::future::join_all;
-use replica::{ReadBudget, ReadLimits, ReadPart, ReadResult, ReplicaShard, WatchId};
+use replica::{
+    ReadBudget, ReadLimits, ReadOutcome, ReadPart, ReadResult, ReplicaShard, SubscriptionHandle,
+};
 use runtime::shards::ShardId;
 use runtime::task::yield_if_slice_used;
 
@@ -24,7 +26,7 @@ pub(super) async fn read_all(
     plan: &Plan,
     limits: ReadLimits,
     budget: ReadBudget,
-    subscription: Option<WatchId>,
+    subscription: Option<&SubscriptionHandle>,
 ) -> Vec<ReadResult> {
     if let [(to, parts)] = plan {
         return read_on(shard, *to, parts, limits, budget, subscription).await;
@@ -40,30 +42,32 @@ async fn read_on(
     parts: &[ReadPart],
     limits: ReadLimits,
     budget: ReadBudget,
-    subscription: Option<WatchId>,
+    subscription: Option<&SubscriptionHandle>,
 ) -> Vec<ReadResult> {
-    let subscribe = move |there: &ReplicaShard, parts: &[ReadPart]| {
-        if let Some(id) = subscription {
-            there.subscriptions.subscribe(id, parts);
-        }
-    };
     if to == shard.shard.id {
-        subscribe(shard, parts);
+        subscribe(shard, subscription, parts);
         return shard.reader.read_within(parts, &limits, budget).await;
     }
+
     let parts = parts.to_vec();
+    let subscription = subscription.cloned();
     // The deadline is on this shard's clock, which is harmless: reads do not check it.
     let read = move |there: Rc<ReplicaShard>| {
-        // Not in the future, which could start after the subscription has ended.
-        subscribe(&there, &parts);
+        subscribe(&there, subscription.as_ref(), &parts);
         async move { there.reader.read_within(&parts, &limits, budget).await }
     };
     shard.on(to, read).await
 }
 
+fn subscribe(shard: &ReplicaShard, subscription: Option<&SubscriptionHandle>, parts: &[ReadPart]) {
+    if let Some(handle) = subscription {
+        shard.subscriptions.subscribe(handle, parts.iter().map(|part| part.partition));
+    }
+}
+
 /// Whether a partition has records in files that were not read.
 pub(super) fn is_deferred((_, result): &ReadResult) -> bool {
-    result.as_ref().is_ok_and(|read| read.is_deferred)
+    result.as_ref().is_ok_and(|read| read.outcome == ReadOutcome::Deferred)
 }
 
 /// Completes the `results` of a read from the tail caches, in request order, until they fill

@@ -1,31 +1,34 @@
 //! Fetch (key 1): the consumer hot path.
 //!
-//! Steps: resolve the session, plan by shard, read (waiting if needed), select the partitions to
-//! include, and write one vectored response with the record bytes attached. Source: Kafka's
-//! `KafkaApis.handleFetchRequest`, `FetchSession`, KIP-74, KIP-227, KIP-392, KIP-516.
+//! Steps: resolve the partitions, plan by shard, read (waiting if needed), select the partitions to
+//! include, and write one vectored response with the record bytes attached. Every fetch waits in the
+//! same way, with or without a session. Source: Kafka's `KafkaApis.handleFetchRequest`,
+//! `FetchSession`, KIP-74, KIP-227, KIP-392, KIP-516.
 
+mod context;
 mod plan;
 mod response;
 
 use std::pin::pin;
-use std::rc::Rc;
 
 use bytes::Bytes;
 use futures_util::future::{Either, select};
-use metadata::TopicId;
+use protocol::ErrorCode;
 use protocol::fetch::FetchRequestView;
-use protocol::{ErrorCode, Uuid};
 use replica::{ReadLimits, ReadPart, ReadResult};
 use runtime::collections::HashSet;
 use runtime::time::{Instant, sleep_until};
 use server::{MemoryPermit, Reply};
 
-use self::plan::{Fetcher, PartitionResponse, Plan, pace, prepare, read_limits, withhold_revoked};
-use self::response::{over_quota, reject_request, sent, session_error, write_response};
+use self::context::open_context;
+use self::plan::{Fetcher, PartitionResponse, Plan, prepare, read_limits, withhold_revoked};
+use self::response::{
+    over_quota, reject_request, sent, session_error, with_idle_partitions, write_response,
+};
 use crate::error_codes::KafkaCode;
 use crate::fetch::response_budget::ResponseBudget;
 use crate::fetch::{
-    CachedPartition, FetchContext, Fetched, LongPoll, PartitionKey, Partitions, SessionPartitions,
+    CachedPartition, FetchContext, Fetched, LongPoll, PartitionKey, SessionPartitions,
 };
 use crate::rejections;
 use crate::request_context::{RequestContext, is_login_expired};
@@ -48,18 +51,21 @@ pub async fn handle(mut ctx: RequestContext, body: Bytes, mut permit: MemoryPerm
     if !(0..=1).contains(&request.isolation_level) {
         return reject_request(&ctx, &request, ErrorCode::UnknownServerError);
     }
-    ctx.migrate_fetch_session(request.session_id).await;
-    let mut context = match open_session(&ctx, &request).await {
+
+    let mut context = match open_context(&ctx, &request).await {
         Ok(context) => context,
         Err(code) => return session_error(&ctx, code),
     };
     if ctx.is_out_of_fetch_credit() {
         return over_quota(&ctx, context);
     }
-    let (fetcher, limits) = (Fetcher::of(&ctx, &request), read_limits(&ctx, &request));
+
+    let fetcher = Fetcher::of(&ctx, &request);
+    let limits = read_limits(&ctx, &request);
     drop(request);
     ctx.header.detach();
-    permit.shrink(context.partitions().len() * PARTITION_BYTES);
+    permit.shrink(context.partitions.all().len() * PARTITION_BYTES);
+
     let Some((plan, _budget)) = read(&ctx, &fetcher, limits, &mut context).await else {
         return over_quota(&ctx, context);
     };
@@ -67,103 +73,100 @@ pub async fn handle(mut ctx: RequestContext, body: Bytes, mut permit: MemoryPerm
     if is_login_expired(&ctx) {
         return over_quota(&ctx, context);
     }
-    let (view, by_id, mut results) = (ctx.metadata(), fetcher.by_id, plan.results);
-    if view.index() != plan.authorized_at {
-        withhold_revoked(&view, by_id, &mut results);
+
+    let mut results = plan.results;
+    if context.kind.is_full() {
+        results = with_idle_partitions(&mut context.partitions, results);
     }
-    let reply = write_response(&ctx, &view, by_id, limits.read_committed, context, results).await;
+    let view = ctx.metadata();
+    if view.index() != plan.authorized_at {
+        withhold_revoked(&view, fetcher.by_id, &mut results);
+    }
+
+    let reply =
+        write_response(&ctx, &view, fetcher.by_id, limits.read_committed, context, results).await;
     ctx.metrics().fetch_requests.add(1);
     ctx.metrics().fetch_latency.record(ctx.received.elapsed());
     reply
 }
 
-async fn open_session(
-    ctx: &RequestContext,
-    request: &FetchRequestView,
-) -> Result<FetchContext, ErrorCode> {
-    let by_id = request.names_topics_by_id();
-    let key = |name: &Rc<str>, id: Uuid, index| PartitionKey {
-        topic_id: TopicId(*id.as_bytes()),
-        topic_name: name.clone(),
-        index,
-    };
-    let mut named = Partitions::with_capacity_and_hasher(request.partition_count(), <_>::default());
-    for topic in request.topics() {
-        let name: Rc<str> = topic.name.into();
-        for p in topic.partitions() {
-            let requested = CachedPartition::requested(
-                p.fetch_offset,
-                p.partition_max_bytes,
-                p.current_leader_epoch,
-                p.last_fetched_epoch,
-            );
-            named.insert(key(&name, topic.topic_id, p.partition), requested);
-            pace(named.len()).await;
-        }
-    }
-    let mut forgotten = Vec::new();
-    for topic in request.forgotten_topics() {
-        let name: Rc<str> = topic.name.into();
-        forgotten.extend(topic.partitions().map(|index| key(&name, topic.topic_id, index)));
-    }
-    let (mut sessions, now_ms) = ctx.fetch_sessions();
-    let (id, epoch) = (request.session_id, request.session_epoch);
-    let opened = sessions.open(id, epoch, by_id, named, &forgotten, now_ms);
-    opened.map_err(|e| e.code())
-}
-
-/// Plans and reads, waiting as the request specifies. Returns the last plan with its results, or
-/// `None` if the connection ended while the fetch waited for memory.
+/// Plans and reads the due partitions, waiting as the request specifies. Returns the last plan with
+/// its results, or `None` if the connection ended while the fetch waited for memory.
 async fn read<'a>(
     ctx: &'a RequestContext,
     fetcher: &Fetcher,
     limits: ReadLimits,
     context: &mut FetchContext,
 ) -> Option<(Plan, ResponseBudget<'a>)> {
-    // A fetch that does not wait has no watch: a notification may still be on its way.
-    let waits = limits.bytes_min > 0 && limits.deadline > ctx.received && !fetcher.is_follower;
+    let FetchContext { kind, partitions } = context;
+    // A fetch that does not wait has no watch, and so reads every partition.
+    let mut watches = limits.bytes_min > 0
+        && limits.deadline > ctx.received
+        && !fetcher.is_follower
+        && !partitions.all().is_empty();
+    if !watches {
+        partitions.stop_watching();
+    }
+    // The response repeats the offsets of idle partitions, which must not be older than the request.
+    if kind.is_full() {
+        partitions.include_changes_in_flight();
+    }
+
     let mut poll = LongPoll::new(limits, ctx.connection.read_pace());
-    let (mut now, mut failed_before) = (ctx.received, None);
+    let mut now = ctx.received;
+    let mut failed_before = None;
     loop {
-        if let Some(session) = context.session() {
-            match waits {
-                true => ctx.watch_session(session, &limits, now),
-                false => session.set_watch(None),
-            }
-            session.select_due();
-            // A consumer that keeps up begins with nothing to plan or read.
-            if waits && failed_before.is_none() && session.due().is_empty() {
-                failed_before = Some(HashSet::default());
-                wait_for_change(ctx, session, limits.deadline, &mut now).await;
-                continue;
-            }
+        if watches {
+            ctx.watch_partitions(partitions, &limits, fetcher.rack_hash(), now);
         }
-        let mut plan = prepare(ctx, fetcher, context).await;
-        // As in Kafka, a partition that was unknown from the start does not end the wait for the
-        // others; otherwise a consumer assigned a deleted partition would poll in a busy loop.
-        if plan.is_redirected || failed_before.is_some_and(|before| !plan.failed.is_subset(&before))
-        {
-            poll.limits.deadline = ctx.received;
-        }
-        failed_before =
-            Some(std::mem::take(&mut plan.failed)).filter(|_| context.session().is_some());
-        let Fetched { results, bytes_max, budget, wait } =
-            ctx.read(&mut plan.parts, &mut poll, context.session()).await;
-        fill_in(&mut plan.results, results, ctx.version());
-        if context.session().is_some_and(|it| it.has_postponed()) && !is_full(&plan.results) {
+        partitions.select_due();
+
+        // A consumer that keeps up begins with nothing to plan or read.
+        if watches && failed_before.is_none() && partitions.due().is_empty() {
+            failed_before = Some(HashSet::default());
+            wait_for_change(ctx, partitions, limits.deadline, &mut now).await;
             continue;
         }
-        let Some((session, wait)) = context.session().zip(wait) else {
+
+        // As in Kafka, a partition that was unknown from the start does not end the wait for the
+        // others; otherwise a consumer assigned a deleted partition would poll in a busy loop.
+        let mut plan = prepare(ctx, fetcher, partitions).await;
+        let has_new_failure = failed_before.is_some_and(|before| !plan.failed.is_subset(&before));
+        if plan.is_redirected || has_new_failure {
+            poll.limits.deadline = ctx.received;
+        }
+        failed_before = Some(std::mem::take(&mut plan.failed));
+
+        let Fetched { results, budget, wait } =
+            ctx.read(&mut plan.parts, &mut poll, partitions).await?;
+        fill_in(&mut plan.results, results, ctx.version());
+        if partitions.has_postponed() && !has_no_room(&plan.results) {
+            continue;
+        }
+
+        let Some(wait) = wait else {
             // The client's other connections may have used the quota while this fetch waited.
             let quota_bytes = ctx.fetch_quota_bytes().unwrap_or(usize::MAX);
-            if plan.parts.shards() > 1 || quota_bytes < bytes_max {
-                trim(&mut plan.results, context, bytes_max.min(quota_bytes));
+            if plan.parts.shards() > 1 || quota_bytes < budget.bytes_max() {
+                trim(&mut plan.results, partitions, budget.bytes_max().min(quota_bytes));
             }
-            return Some((plan, budget?));
+            return Some((plan, budget));
         };
-        session.record_unsent(plan.results.iter().map(|it| sent(it, limits.read_committed)));
-        if !wait_for_change(ctx, session, Instant::now() + wait, &mut now).await {
-            return Some((plan, budget?));
+
+        // Even a fetch without a wait of its own waits for the object store.
+        if !watches {
+            watches = true;
+            continue;
+        }
+
+        let states = plan.results.iter().map(|it| sent(it, limits.read_committed));
+        if kind.is_full() {
+            partitions.record_read(states);
+        } else {
+            partitions.record_unsent(states);
+        }
+        if !wait_for_change(ctx, partitions, Instant::now() + wait, &mut now).await {
+            return Some((plan, budget));
         }
     }
 }
@@ -172,11 +175,11 @@ async fn read<'a>(
 /// does not wait for the renewal of the watch.
 async fn wait_for_change(
     ctx: &RequestContext,
-    session: &SessionPartitions,
+    partitions: &SessionPartitions,
     deadline: Instant,
     now: &mut Instant,
 ) -> bool {
-    let watch = session.watch().expect("only a session with a watch waits here");
+    let watch = partitions.watch().expect("only a fetch with a watch waits");
     let (changed, expired) = (pin!(watch.changed()), pin!(sleep_until(deadline)));
     match select(pin!(ctx.connection.gone()), select(changed, expired)).await {
         Either::Left(_) => return false,
@@ -187,10 +190,10 @@ async fn wait_for_change(
 }
 
 /// Whether the response has records, and had no room for those of another partition.
-fn is_full(responses: &[PartitionResponse]) -> bool {
+fn has_no_room(responses: &[PartitionResponse]) -> bool {
     let reads = || responses.iter().flat_map(|response| &response.result);
     reads().any(|read| read.bytes > 0)
-        && reads().any(|read| read.bytes == 0 && read.has_more && !read.is_loading)
+        && reads().any(|read| read.bytes == 0 && read.outcome.has_backlog())
 }
 
 fn fill_in(responses: &mut [PartitionResponse], read: Vec<ReadResult>, version: i16) {
@@ -208,9 +211,9 @@ fn fill_in(responses: &mut [PartitionResponse], read: Vec<ReadResult>, version: 
 /// Enforces the limits across shards. Shards read concurrently, each up to the whole limit and each
 /// with one batch that may exceed it (KIP-74). Records beyond the total limit, or beyond a later
 /// partition's limit, are left for the next fetch. `results` is in the order of the plan.
-fn trim(results: &mut [PartitionResponse], context: &FetchContext, bytes_max: usize) {
+fn trim(results: &mut [PartitionResponse], partitions: &SessionPartitions, bytes_max: usize) {
     let mut total = 0;
-    for (response, (_, requested)) in results.iter_mut().zip(context.due()) {
+    for (response, (_, requested)) in results.iter_mut().zip(partitions.selected()) {
         let Ok(read) = &mut response.result else { continue };
         let partition_limit = usize::try_from(requested.bytes_max).unwrap_or(0);
         if total > 0 && (total + read.bytes > bytes_max || read.bytes > partition_limit) {

@@ -15,13 +15,12 @@ use replica::{
 use runtime::shards::ShardId;
 use runtime::task::yield_if_slice_used;
 use runtime::time::Instant;
+use server::Entrance;
 use smallvec::SmallVec;
 
 use super::{Authorized, RequestContext};
 use crate::fetch::session_migration::migrate_session;
-use crate::fetch::{
-    FetchSessions, Fetched, LongPoll, ReadConditions, SessionPartitions, SessionWatch,
-};
+use crate::fetch::{FetchSessions, Fetched, LongPoll, ReadConditions, SessionPartitions};
 
 /// An existing partition.
 #[derive(Clone, Copy, Debug)]
@@ -105,34 +104,57 @@ impl RequestContext {
         &self,
         ByShard(plan): &mut ByShard<ReadPart>,
         poll: &mut LongPoll,
-        session: Option<&mut SessionPartitions>,
-    ) -> Fetched<'_> {
+        partitions: &mut SessionPartitions,
+    ) -> Option<Fetched<'_>> {
         plan.sort_unstable_by_key(|(to, _)| *to);
-        poll.fetch(&self.shard, plan, session, self.connection.gone()).await
+        poll.fetch(&self.shard, plan, partitions, self.connection.gone()).await
     }
 
-    /// Gives a session a new watch, unless its watch is valid for this request at time `now`.
-    pub fn watch_session(
+    /// Makes sure that `partitions` have a watch that is valid for this request at time `now`.
+    pub fn watch_partitions(
         &self,
-        session: &mut SessionPartitions,
+        partitions: &mut SessionPartitions,
         limits: &ReadLimits,
+        rack_hash: u64,
         now: Instant,
     ) {
+        let replicas = &self.shard.replicas;
         let conditions = ReadConditions {
-            metadata_index: self.shard.replicas.images.borrow().index,
+            image_version: replicas.images.borrow().version,
             connection: self.connection.id,
+            identity: self.identity.clone(),
+            rack_hash,
             read_committed: limits.read_committed,
             from_any_replica: limits.from_any_replica,
         };
-        if !session.watch().is_some_and(|watch| watch.is_valid(conditions, now)) {
-            let subscription = self.shard.replicas.subscriptions.open();
-            session.set_watch(Some(SessionWatch::new(subscription, conditions)));
+        partitions.keep_watching(conditions, now, || replicas.subscriptions.open());
+    }
+
+    /// Ends the fetch session `id`, and takes the partitions of this connection's last full fetch.
+    pub fn take_last_fetch(&self, id: i32) -> SessionPartitions {
+        let mut sessions = self.shard.sessions.borrow_mut();
+        sessions.close(id);
+        sessions.last_fetches.take(self.connection.id)
+    }
+
+    /// Keeps the partitions of a full fetch for the next one of this connection.
+    pub fn keep_last_fetch(&self, partitions: SessionPartitions) {
+        // Such a connection ends with its request.
+        if self.connection.entrance == Entrance::InProcess {
+            return;
         }
+        let (mut sessions, now_ms) = self.fetch_sessions();
+        sessions.last_fetches.keep(self.connection.id, partitions, now_ms);
     }
 
     /// Moves a fetch session to this shard, if another shard has it.
     pub async fn migrate_fetch_session(&self, id: i32) {
         migrate_session(&self.shard, id).await;
+    }
+
+    /// Brings the gauge of this shard's fetch sessions up to date.
+    pub fn count_fetch_sessions(&self) {
+        self.metrics().fetch_sessions.set(self.shard.sessions.borrow().len() as u64);
     }
 
     /// The fetch sessions of this shard, and the time for them in milliseconds.

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use metadata::{LeaderEpoch, Mirror, Offset, PartitionId};
 use record::BatchHeader;
-use replica::{MirroredAppender, PartitionReader, ReadLimits, ReadPart};
+use replica::{MirroredAppender, PartitionReader, ReadLimits, ReadOutcome, ReadPart};
 use runtime::time::Instant;
 
 use super::position::Position;
@@ -113,11 +113,12 @@ impl Cursor {
             for (_, read) in reader.read_parts(&[part], &limits).await {
                 let read = read.map_err(|e| format!("cannot read the mirror's last batch: {e}"))?;
                 let since = self.loading_since.take().unwrap_or_else(Instant::now);
-                if read.is_loading && since.elapsed() < COLD_READ_WAIT_MAX {
+                let is_loading = read.outcome == ReadOutcome::Loading;
+                if is_loading && since.elapsed() < COLD_READ_WAIT_MAX {
                     self.loading_since.set(Some(since));
                     return Ok(None);
                 }
-                if read.is_loading {
+                if is_loading {
                     // The target is the name under which the line was released.
                     tracing::warn!(
                         target: "cluster_link::copy::cursor",

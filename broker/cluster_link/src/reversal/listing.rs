@@ -149,7 +149,7 @@ impl Listing {
             yield_if_slice_used().await;
         }
         if listing.next == from {
-            if read.is_loading || read.has_more {
+            if read.outcome.has_more() {
                 return None;
             }
             listing.next = stable.max(from);

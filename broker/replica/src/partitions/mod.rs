@@ -1,6 +1,7 @@
 //! One partition, and the table of those that a shard owns.
 
 pub(crate) mod extents;
+pub(crate) mod fetch_signal;
 pub(crate) mod files;
 pub(crate) mod load;
 pub(crate) mod log_summary;

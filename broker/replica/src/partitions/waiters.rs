@@ -1,11 +1,11 @@
 //! Requests that wait on a partition: produce requests for their commit, and fetches for new data.
 //!
 //! A produce request joins all its partitions in one [`ProduceJoin`]. Each partition holds a ticket
-//! until its high watermark passes the ticket's last offset. A fetch long poll holds one
-//! [`FetchSignal`], which any of its partitions may fire, once per commit window.
+//! until its high watermark passes the ticket's last offset. A fetch's subscription holds one
+//! [`FetchSignal`] per shard, which any of its partitions may fire, once per commit window.
 //!
 //! Ownership: a ticket completes when it is dropped. A signal is removed when it fires or when its
-//! poll or subscription ends (`read/watcher.rs`, `read/subscriptions.rs`), whichever comes first.
+//! subscription ends (`read/subscriptions.rs`), whichever comes first.
 //! So an idle partition holds only the signals of current ones, however many have waited before.
 
 use std::cell::{Cell, RefCell};
@@ -14,10 +14,8 @@ use std::rc::Rc;
 use std::task::{Poll, Waker};
 
 use metadata::PartitionId;
-use smallvec::SmallVec;
 
-/// The partitions that have changed. At a low rate there is one, which needs no allocation.
-pub type Changes = SmallVec<[PartitionId; 1]>;
+use super::fetch_signal::FetchSignal;
 
 /// Queue capacity that is kept while no fetch waits.
 const FETCH_SIGNALS_KEPT: usize = 16;
@@ -97,62 +95,6 @@ impl Drop for ProduceTicket {
     }
 }
 
-/// Fires when any partition that it is registered with changes.
-#[derive(Debug, Default)]
-pub struct FetchSignal {
-    number: u64,
-    fired: Cell<bool>,
-    /// The partitions that have fired it; `None` if the waiter does not need them.
-    changes: Option<RefCell<Changes>>,
-    waker: RefCell<Option<Waker>>,
-}
-
-impl FetchSignal {
-    /// Creates an unfired signal. On each shard, `number` must grow with every new signal.
-    pub fn new(number: u64) -> Rc<FetchSignal> {
-        Rc::new(FetchSignal { number, ..FetchSignal::default() })
-    }
-
-    /// Like [`FetchSignal::new`], for a waiter that calls [`FetchSignal::take_changes`].
-    pub fn collecting(number: u64) -> Rc<FetchSignal> {
-        Rc::new(FetchSignal { number, changes: Some(RefCell::default()), ..FetchSignal::default() })
-    }
-
-    /// Fires the signal for a change of `partition`.
-    pub fn note_change(&self, partition: PartitionId) {
-        if let Some(changes) = &self.changes {
-            changes.borrow_mut().push(partition);
-        }
-        self.fire();
-    }
-
-    /// Resets the signal, and returns the partitions that have fired it.
-    pub fn take_changes(&self) -> Changes {
-        self.fired.set(false);
-        self.changes.as_ref().map(RefCell::take).unwrap_or_default()
-    }
-
-    /// Wakes the waiter.
-    pub fn fire(&self) {
-        self.fired.set(true);
-        if let Some(w) = self.waker.take() {
-            w.wake();
-        }
-    }
-
-    /// Resolves once fired.
-    pub async fn fired(&self) {
-        std::future::poll_fn(|cx| {
-            if self.fired.get() {
-                return Poll::Ready(());
-            }
-            self.waker.replace(Some(cx.waker().clone()));
-            Poll::Pending
-        })
-        .await
-    }
-}
-
 /// The waiters of one partition.
 #[derive(Debug)]
 pub struct Waiters {
@@ -195,7 +137,7 @@ impl Waiters {
         }
     }
 
-    /// Removes a signal whose poll has ended. Cheap for the oldest and the newest.
+    /// Removes a signal whose subscription has ended. Cheap for the oldest and the newest.
     pub fn forget(&mut self, signal: &FetchSignal) {
         if let Ok(at) = self.fetch.binary_search_by_key(&signal.number, |other| other.number) {
             self.fetch.remove(at);
@@ -284,21 +226,21 @@ mod tests {
         w.wait_for_change(&s);
         assert_eq!(w.polls(), 1);
         w.wake_fetches();
-        assert!(s.fired.get());
+        assert!(s.has_fired());
         assert_eq!(w.polls(), 0);
     }
 
     #[test]
     fn an_older_signal_registers_again_and_collects_one_change_each_time() {
         let mut w = Waiters::new(PARTITION);
-        let (older, newer) = (FetchSignal::collecting(0), FetchSignal::new(1));
+        let (older, newer) = (FetchSignal::new(0), FetchSignal::new(1));
         for _ in 0..2 {
             [&newer, &older, &older].into_iter().for_each(|s| w.wait_for_change(s));
             w.forget(&newer);
             w.wake_fetches();
             w.wake_fetches();
             assert_eq!(older.take_changes()[..], [PARTITION]);
-            assert!(!older.fired.get() && !newer.fired.get());
+            assert!(!older.has_fired() && !newer.has_fired());
         }
     }
 
@@ -313,6 +255,6 @@ mod tests {
         signals.iter().for_each(|s| w.forget(s));
         assert_eq!(w.polls(), 0);
         assert!(w.fetch.capacity() <= FETCH_SIGNALS_KEPT);
-        assert!(signals.iter().all(|s| !s.fired.get() && Rc::strong_count(s) == 1));
+        assert!(signals.iter().all(|s| !s.has_fired() && Rc::strong_count(s) == 1));
     }
 }

@@ -21,7 +21,7 @@ use record::BatchHeader;
 use crate::partitions::partition::Partition;
 use crate::partitions::table::Partitions;
 use crate::read::fallback::OtherSources;
-use crate::read::part::{AbortQuery, Read, ReadError};
+use crate::read::part::{AbortQuery, Read, ReadError, ReadOutcome};
 use crate::read::segment_errors::SegmentErrors;
 
 /// Looks up aborted transactions.
@@ -192,5 +192,6 @@ fn truncate(read: &mut Read, end_offset: i64) {
         *records = runtime::buffer_pool::slice(records, 0..bytes);
     }
     read.records.retain(|records| !records.is_empty());
-    (read.bytes, read.has_more) = (read.records.iter().map(Bytes::len).sum(), true);
+    read.bytes = read.records.iter().map(Bytes::len).sum();
+    read.outcome = ReadOutcome::HasMore;
 }

@@ -5,7 +5,7 @@
 //! request's limit. Kafka tries every remaining partition instead. The partitions that were not
 //! read come first in the next fetch, because sessions and clients rotate the order (KIP-74).
 
-use crate::read::part::Read;
+use crate::read::part::{Read, ReadOutcome};
 
 /// A response is also full after this many partitions whose next batch exceeded their own limit.
 const MISSES_MAX: u32 = 8;
@@ -54,7 +54,7 @@ impl ReadBudget {
         if read.bytes > 0 {
             self.bytes_left = self.bytes_left.saturating_sub(read.bytes);
             self.is_empty = false;
-        } else if read.has_more && !read.is_deferred && !read.is_loading && !self.is_empty {
+        } else if read.outcome == ReadOutcome::HasMore && !self.is_empty {
             let is_full = self.bytes_left <= bytes_max;
             self.misses_left = if is_full { 0 } else { self.misses_left.saturating_sub(1) };
         }
@@ -64,7 +64,8 @@ impl ReadBudget {
     pub fn admit(&mut self, bytes_max: usize, read: &mut Read) {
         if !self.is_empty && read.bytes > bytes_max.min(self.bytes_left) {
             read.drop_records();
-            (read.aborted, read.has_more) = (Vec::new(), true);
+            read.aborted = Vec::new();
+            read.outcome = ReadOutcome::HasMore;
         }
         self.spend(bytes_max, read);
     }

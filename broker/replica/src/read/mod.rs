@@ -16,4 +16,3 @@ pub(crate) mod subscriptions;
 #[cfg(test)]
 mod tests;
 mod timestamps;
-pub(crate) mod watcher;

@@ -58,25 +58,61 @@ pub struct Read {
     pub aborted: Vec<AbortedTransaction>,
     /// Total size of the batches.
     pub bytes: usize,
-    /// Set if the client's log is not a prefix of ours: the last common epoch and its end offset.
-    pub diverging: Option<(LeaderEpoch, Offset)>,
-    /// The replica to read from instead; nothing was read here.
-    pub preferred: Option<NodeId>,
-    /// This follower has not reached the fetch offset yet.
-    pub is_ahead: bool,
-    /// More data follows the records read: it exceeded the limits, or is in another segment or in
-    /// the tail cache.
-    pub has_more: bool,
+    /// Why the read ended where it did.
+    pub outcome: ReadOutcome,
+}
+
+/// Why a read ended. Only `AtEnd` and `HasMore` come with records.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ReadOutcome {
+    /// The client may read nothing beyond the records.
+    AtEnd,
+    /// More data follows: it exceeded the limits, or is in another segment or in the tail cache.
+    HasMore,
     /// The next records are in files, which the budget did not allow to be read.
-    pub is_deferred: bool,
-    /// The cold reader is loading the records, and then wakes the partition's fetches.
-    pub is_loading: bool,
+    Deferred,
+    /// The cold reader is loading the next records, and then wakes the partition's fetches.
+    Loading,
+    /// This follower has not reached the fetch offset yet.
+    Ahead,
+    /// The client's log is not a prefix of ours.
+    Diverging {
+        /// The last common epoch.
+        epoch: LeaderEpoch,
+        /// The end of that epoch.
+        end_offset: Offset,
+    },
+    /// The client should read from this replica instead.
+    Preferred(NodeId),
+}
+
+impl ReadOutcome {
+    /// The outcome of a read that has found records.
+    pub(crate) fn after_records(has_more: bool) -> ReadOutcome {
+        if has_more { ReadOutcome::HasMore } else { ReadOutcome::AtEnd }
+    }
+
+    /// Whether the partition has records that the read left out.
+    pub fn has_more(self) -> bool {
+        self.has_backlog() || self == ReadOutcome::Loading
+    }
+
+    /// Whether another read would find such records at once.
+    pub fn has_backlog(self) -> bool {
+        matches!(self, ReadOutcome::HasMore | ReadOutcome::Deferred)
+    }
+
+    /// Whether the client must fetch at another offset or from another replica.
+    pub fn redirects(self) -> bool {
+        matches!(self, ReadOutcome::Diverging { .. } | ReadOutcome::Preferred(_))
+    }
 }
 
 impl Read {
     /// Leaves the batches to a later read.
     pub fn drop_records(&mut self) {
-        (self.records, self.bytes) = (Vec::new(), 0);
+        self.records = Vec::new();
+        self.bytes = 0;
     }
 }
 

@@ -36,7 +36,7 @@ use crate::read::aborted::{AbortLookup, check_outcomes_known, has_transactions};
 use crate::read::budget::ReadBudget;
 use crate::read::cold_reader::ColdReader;
 use crate::read::fallback::OtherSources;
-use crate::read::part::{Read, ReadError, ReadLimits, ReadPart, ReadResult};
+use crate::read::part::{Read, ReadError, ReadLimits, ReadOutcome, ReadPart, ReadResult};
 use crate::read::prefetch::{PrefetchWindow, has_segments, reads_segments};
 use crate::read::segment_errors::SegmentErrors;
 use crate::read::stored_read::StoredRead;
@@ -162,19 +162,20 @@ impl PartitionReader {
             let mut read = empty_read(&state);
             let is_within = part.offset <= read.high_watermark;
             // A follower that lags cannot tell a divergence from epochs that it has yet to get.
-            if state.leads() || is_within {
-                read.diverging = diverging(&state, part)?;
+            if !state.leads() && !is_within {
+                return Ok(Read { outcome: ReadOutcome::Ahead, ..read });
             }
-            if read.diverging.is_some() {
-                return Ok(read);
+            if let Some((epoch, end_offset)) = diverging(&state, part)? {
+                return Ok(Read { outcome: ReadOutcome::Diverging { epoch, end_offset }, ..read });
             }
-            if state.leads() && is_within && part.offset >= read.log_start_offset {
-                read.preferred = part.preferred;
+            if state.leads()
+                && is_within
+                && part.offset >= read.log_start_offset
+                && let Some(preferred) = part.preferred
+            {
+                return Ok(Read { outcome: ReadOutcome::Preferred(preferred), ..read });
             }
-            read.is_ahead = !state.leads() && !is_within;
-            if read.preferred.is_some() || read.is_ahead {
-                return Ok(read);
-            }
+
             let limit = match limits.read_committed {
                 true => read.last_stable_offset.0,
                 false => read.high_watermark.0,
@@ -195,14 +196,15 @@ impl PartitionReader {
                 ReadStart::Cache(bytes) => {
                     self.shard.metrics.tail_cache_hits.add(1);
                     read.bytes = bytes;
-                    read.has_more = end_offset(&read.records).is_none_or(|end| end < limit);
+                    let has_more = end_offset(&read.records).is_none_or(|end| end < limit);
+                    read.outcome = ReadOutcome::after_records(has_more);
                 }
-                ReadStart::Segments => read.has_more = true,
+                ReadStart::Segments => read.outcome = ReadOutcome::HasMore,
             }
             (read, limit, start)
         };
         if start == ReadStart::Segments && !budget.reads_files() {
-            return Ok(Read { is_deferred: true, ..read });
+            return Ok(Read { outcome: ReadOutcome::Deferred, ..read });
         }
         if start == ReadStart::Segments && (bytes_max > 0 || first) {
             let request = ReadRequest {
@@ -213,7 +215,7 @@ impl PartitionReader {
             };
             // Boxed to keep the future of every fetch small.
             let stored = Box::pin(self.read_stored(partition, request, limits)).await?;
-            read.has_more = stored.has_more();
+            read.outcome = ReadOutcome::after_records(stored.has_more());
             read.records = stored.finish();
             read.bytes = read.records.iter().map(Bytes::len).sum();
             if partition.state().tail().has_evicted(part.offset.0) {
@@ -419,12 +421,7 @@ pub fn empty_read(state: &PartitionState) -> Read {
         records: Vec::new(),
         aborted: Vec::new(),
         bytes: 0,
-        diverging: None,
-        preferred: None,
-        is_ahead: false,
-        has_more: false,
-        is_deferred: false,
-        is_loading: false,
+        outcome: ReadOutcome::AtEnd,
     }
 }
 

@@ -1,13 +1,16 @@
-//! Notifies a fetch session of the partitions that have changed since it read them.
+//! Notifies a waiting fetch of the partitions that have changed since it read them.
 //!
-//! A [`Subscription`] lives on the shard of its session. Each read subscribes it to the *next*
-//! change of the partitions read, on the shard that owns them, so a consumer that stops fetching
-//! soon causes no messages. The changes of one commit travel in one message.
+//! A [`Subscription`] lives on the shard of its fetch's connection, and may outlast the fetch. Each
+//! read subscribes it to the *next* change of the partitions read, on the shard that owns them, so a
+//! consumer that stops fetching soon causes no messages. The changes of one commit travel in one
+//! message.
 //!
-//! Invariants: a partition is subscribed to before it is read, so no change falls between the two;
-//! a dropped subscription leaves nothing on any shard.
+//! Invariants:
+//! - A partition is subscribed to before it is read, so no change falls between the two.
+//! - From the moment of a change, the subscription has it or counts a notification in flight.
+//! - A dropped subscription leaves nothing on any shard.
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::collections::BTreeSet;
 use std::rc::Rc;
 
@@ -17,17 +20,18 @@ use runtime::collections::{HashMap, HashSet};
 use runtime::shards::ShardId;
 use runtime::task::{self, Class, Task};
 
+use crate::partitions::fetch_signal::{Changes, FetchSignal, NotificationsInFlight};
 use crate::partitions::table::Partitions;
-use crate::partitions::waiters::{Changes, FetchSignal};
-use crate::read::part::ReadPart;
-use crate::read::watcher::{WatchId, Watcher};
 
-/// The subscriptions of this shard's sessions, and those to this shard's partitions.
+/// The shard that opened a subscription, and that shard's number for it.
+type SubscriptionId = (ShardId, u64);
+
+/// The subscriptions of this shard's fetches, and those to this shard's partitions.
 pub struct Subscriptions {
     router: Rc<Router>,
     partitions: Partitions,
-    watcher: Rc<Watcher>,
-    by_id: RefCell<HashMap<WatchId, Subscriber>>,
+    next_number: Cell<u64>,
+    by_id: RefCell<HashMap<SubscriptionId, Subscriber>>,
 }
 
 /// One shard's part of a subscription.
@@ -35,55 +39,69 @@ struct Subscriber {
     signal: Rc<FetchSignal>,
     /// The partitions that may hold the signal.
     partitions: HashSet<PartitionId>,
-    /// Sends the changes to the session's shard, if that is another one.
+    /// Sends the changes to the subscription's shard, if that is another one.
     _relay: Option<Task<()>>,
 }
 
-/// The session's end of a subscription.
+/// The fetch's end of a subscription.
 pub struct Subscription {
     subscriptions: Rc<Subscriptions>,
-    id: WatchId,
+    handle: SubscriptionHandle,
     signal: Rc<FetchSignal>,
     shards: BTreeSet<ShardId>,
 }
 
+/// Names a subscription to the shards that it extends to.
+#[derive(Clone, Debug)]
+pub struct SubscriptionHandle {
+    id: SubscriptionId,
+    in_flight: NotificationsInFlight,
+}
+
 impl Subscriptions {
-    pub(crate) fn new(
-        router: &Rc<Router>,
-        partitions: &Partitions,
-        watcher: &Rc<Watcher>,
-    ) -> Rc<Subscriptions> {
+    pub(crate) fn new(router: &Rc<Router>, partitions: &Partitions) -> Rc<Subscriptions> {
         router.register(Subscriptions {
             router: router.clone(),
             partitions: partitions.clone(),
-            watcher: watcher.clone(),
+            next_number: Cell::new(0),
             by_id: RefCell::default(),
         })
     }
 
-    /// A subscription without partitions, for a session on this shard.
+    /// A subscription without partitions, for a fetch on this shard.
     pub fn open(self: &Rc<Self>) -> Subscription {
-        let id = (self.router.id, self.watcher.next_watch());
-        let subscriber = self.subscriber(id);
-        let signal = subscriber.signal.clone();
-        self.by_id.borrow_mut().insert(id, subscriber);
-        Subscription { subscriptions: self.clone(), id, signal, shards: BTreeSet::from([id.0]) }
+        let handle = SubscriptionHandle {
+            id: (self.router.id, self.next_number()),
+            in_flight: NotificationsInFlight::new(self.router.count),
+        };
+        let signal = self.subscribe(&handle, []);
+        let shards = BTreeSet::from([self.router.id]);
+        Subscription { subscriptions: self.clone(), handle, signal, shards }
     }
 
-    /// Subscribes to the next change of partitions that this shard is about to read. `id` comes
-    /// from [`Subscription::extend_to`].
-    pub fn subscribe(self: &Rc<Self>, id: WatchId, parts: &[ReadPart]) {
+    /// Subscribes to the next change of partitions of this shard. Returns the signal through which
+    /// this shard notifies the subscription.
+    ///
+    /// Call it in the synchronous part of a message: a future could start after the subscription
+    /// has ended.
+    pub fn subscribe(
+        self: &Rc<Self>,
+        handle: &SubscriptionHandle,
+        partitions: impl IntoIterator<Item = PartitionId>,
+    ) -> Rc<FetchSignal> {
         let mut by_id = self.by_id.borrow_mut();
-        let subscriber = by_id.entry(id).or_insert_with(|| self.subscriber(id));
-        for part in parts {
-            let Some(partition) = self.partitions.get(part.partition) else {
+        let subscriber = by_id.entry(handle.id).or_insert_with(|| self.subscriber(handle));
+
+        for id in partitions {
+            let Some(partition) = self.partitions.get(id) else {
                 // It may arrive before the read reaches it.
-                subscriber.signal.note_change(part.partition);
+                subscriber.signal.note_change(id);
                 continue;
             };
             partition.waiters.borrow_mut().wait_for_change(&subscriber.signal);
-            subscriber.partitions.insert(part.partition);
+            subscriber.partitions.insert(id);
         }
+        subscriber.signal.clone()
     }
 
     /// The number of subscriptions that this shard knows.
@@ -91,26 +109,43 @@ impl Subscriptions {
         self.by_id.borrow().len()
     }
 
-    fn subscriber(self: &Rc<Self>, id: WatchId) -> Subscriber {
-        let signal = FetchSignal::collecting(self.watcher.next_watch());
-        let relay = (id.0 != self.router.id)
-            .then(|| task::spawn(Class::Latency, self.clone().run_relay_loop(id, signal.clone())));
-        Subscriber { signal, partitions: HashSet::default(), _relay: relay }
+    fn next_number(&self) -> u64 {
+        self.next_number.replace(self.next_number.get() + 1)
     }
 
-    async fn run_relay_loop(self: Rc<Self>, id: WatchId, signal: Rc<FetchSignal>) {
+    fn subscriber(self: &Rc<Self>, handle: &SubscriptionHandle) -> Subscriber {
+        let partitions = HashSet::default();
+        if handle.id.0 == self.router.id {
+            let signal = FetchSignal::new(self.next_number());
+            return Subscriber { signal, partitions, _relay: None };
+        }
+
+        let in_flight = handle.in_flight.clone();
+        let signal = FetchSignal::relayed(self.next_number(), in_flight, self.router.id);
+        let relay = self.clone().run_relay_loop(handle.clone(), signal.clone());
+        Subscriber { signal, partitions, _relay: Some(task::spawn(Class::Latency, relay)) }
+    }
+
+    async fn run_relay_loop(self: Rc<Self>, handle: SubscriptionHandle, signal: Rc<FetchSignal>) {
+        let from = self.router.id;
         loop {
             signal.fired().await;
             let changed = signal.take_changes();
-            self.send_to(id.0, move |home| {
-                if let Some(subscriber) = home.by_id.borrow().get(&id) {
-                    changed.into_iter().for_each(|it| subscriber.signal.note_change(it));
-                }
-            });
+            let handle = handle.clone();
+            self.send_to(handle.id.0, move |home| home.receive(&handle, from, changed));
         }
     }
 
-    fn unsubscribe(&self, id: WatchId) {
+    fn receive(&self, handle: &SubscriptionHandle, from: ShardId, changed: Changes) {
+        handle.in_flight.count_received(from);
+        if let Some(subscriber) = self.by_id.borrow().get(&handle.id) {
+            for partition in changed {
+                subscriber.signal.note_change(partition);
+            }
+        }
+    }
+
+    fn unsubscribe(&self, id: SubscriptionId) {
         let Some(subscriber) = self.by_id.borrow_mut().remove(&id) else { return };
         for partition in subscriber.partitions.iter().filter_map(|id| self.partitions.get(*id)) {
             partition.waiters.borrow_mut().forget(&subscriber.signal);
@@ -125,10 +160,15 @@ impl Sharded for Subscriptions {
 }
 
 impl Subscription {
-    /// The id with which `shards` may subscribe to their partitions.
-    pub fn extend_to(&mut self, shards: impl Iterator<Item = ShardId>) -> WatchId {
+    /// The handle with which `shards` may subscribe to their partitions.
+    pub fn extend_to(&mut self, shards: impl Iterator<Item = ShardId>) -> SubscriptionHandle {
         self.shards.extend(shards);
-        self.id
+        self.handle.clone()
+    }
+
+    /// The number of shards that hold a part of the subscription.
+    pub fn shards(&self) -> usize {
+        self.shards.len()
     }
 
     /// Resolves once [`Subscription::take_changes`] has something to return.
@@ -140,11 +180,16 @@ impl Subscription {
     pub fn take_changes(&self) -> Changes {
         self.signal.take_changes()
     }
+
+    /// The shards with changes that have yet to reach [`Subscription::take_changes`], in order.
+    pub fn notifying_shards(&self) -> impl Iterator<Item = ShardId> {
+        self.shards.iter().copied().filter(|shard| self.handle.in_flight.has_any_from(*shard))
+    }
 }
 
 impl Drop for Subscription {
     fn drop(&mut self) {
-        let id = self.id;
+        let id = self.handle.id;
         for to in &self.shards {
             self.subscriptions.send_to(*to, move |there| there.unsubscribe(id));
         }

@@ -1,6 +1,7 @@
 //! Tests of the session cache.
 
 use super::*;
+use crate::fetch::SentState;
 
 fn key(index: i32) -> PartitionKey {
     PartitionKey { topic_id: TopicId::ZERO, topic_name: "t".into(), index }
@@ -13,6 +14,7 @@ fn named(indexes: &[i32]) -> Partitions {
 fn sent(high_watermark: i64, bytes: usize) -> SentState {
     SentState {
         high_watermark,
+        last_stable_offset: high_watermark,
         log_start_offset: 0,
         bytes,
         has_backlog: false,
@@ -30,7 +32,9 @@ fn next_request(sessions: &mut FetchSessions, id: i32) -> FetchContext {
 
 /// Responds with these states of the first partitions. Returns whether each is included.
 fn respond(sessions: &mut FetchSessions, context: FetchContext, sent: &[SentState]) -> Vec<bool> {
-    let FetchContext::Incremental { id, mut partitions } = context else { panic!("{context:?}") };
+    let FetchContext { kind: FetchKind::Incremental { id }, mut partitions } = context else {
+        panic!("{context:?}")
+    };
     partitions.select_due();
     let included = (0..).zip(sent).map(|(slot, sent)| partitions.record_sent(slot, sent)).collect();
     sessions.give_back(id, partitions);
@@ -44,14 +48,20 @@ fn send_one(sessions: &mut FetchSessions, id: i32, sent: SentState) -> bool {
 }
 
 fn order(context: &mut FetchContext) -> Vec<i32> {
-    context.session().unwrap().select_due();
-    context.due().map(|(key, _)| key.index).collect()
+    context.partitions.select_due();
+    context.partitions.selected().map(|(key, _)| key.index).collect()
 }
 
 fn opened(sessions: &mut FetchSessions, indexes: &[i32]) -> i32 {
-    let all = named(indexes);
-    let results = vec![sent(5, 0); all.len()];
-    sessions.create(Holder::default(), all, &results, false, 0, || 77)
+    create(sessions, named(indexes), 0, 77)
+}
+
+/// Completes a full fetch that found all partitions at offset 5. Returns `id`, or 0 without a session.
+fn create(sessions: &mut FetchSessions, all: Partitions, now_ms: u64, id: u64) -> i32 {
+    let mut partitions = SessionPartitions::new(all);
+    partitions.select_due();
+    partitions.record_read(std::iter::repeat(sent(5, 0)));
+    sessions.create(Holder::default(), partitions, false, now_ms, || id).unwrap_or(0)
 }
 
 #[test]
@@ -61,7 +71,7 @@ fn epochs_count_up_and_a_wrong_one_changes_nothing() {
     assert_eq!(id, 77);
     let none = Partitions::default;
     assert_eq!(s.open(id, 2, false, none(), &[], 0).unwrap_err(), SessionError::InvalidEpoch);
-    assert!(s.open(id, 1, false, none(), &[], 0).unwrap().is_incremental());
+    assert_eq!(s.open(id, 1, false, none(), &[], 0).unwrap().kind, FetchKind::Incremental { id });
     assert_eq!(s.open(id, 1, false, none(), &[], 0).unwrap_err(), SessionError::InvalidEpoch);
     assert_eq!(s.open(id, 2, true, none(), &[], 0).unwrap_err(), SessionError::TopicIds);
     assert_eq!(s.open(5, 1, false, none(), &[], 0).unwrap_err(), SessionError::NotFound);
@@ -77,7 +87,7 @@ fn a_session_serves_one_request_at_a_time_and_cannot_migrate_meanwhile() {
     assert!(s.take(id).is_none());
     assert_eq!(s.partitions(), 2);
     respond(&mut s, context, &[sent(6, 0)]);
-    assert_eq!(next_request(&mut s, id).partitions().len(), 2);
+    assert_eq!(next_request(&mut s, id).partitions.all().len(), 2);
 }
 
 #[test]
@@ -138,7 +148,7 @@ fn forgotten_partitions_release_their_memory() {
     let many = named(&Vec::from_iter(1..10_000));
     let forgotten: Vec<_> = many.keys().cloned().collect();
     let context = s.open(id, 1, false, many, &forgotten, 0).unwrap();
-    assert!(context.partitions().capacity() <= 4);
+    assert!(context.partitions.all().capacity() <= 4);
 }
 
 #[test]
@@ -166,7 +176,7 @@ fn a_migrated_session_keeps_its_epoch_order_and_sent_offsets() {
 #[test]
 fn a_session_that_migrates_to_a_full_cache_is_dropped() {
     let (mut here, mut there) = (FetchSessions::new(1), FetchSessions::new(1));
-    here.create(Holder::default(), named(&[0]), &[sent(0, 0)], false, 0, || 5);
+    create(&mut here, named(&[0]), 0, 5);
     let id = opened(&mut there, &[0]);
     here.put(id, there.take(id).unwrap(), 0);
     assert!(!here.contains(id) && here.contains(5));
@@ -176,35 +186,26 @@ fn a_session_that_migrates_to_a_full_cache_is_dropped() {
 fn the_total_number_of_cached_partitions_is_bounded() {
     let mut s = FetchSessions { partitions_max: 4, ..FetchSessions::new(9) };
     let id = opened(&mut s, &[0, 1, 2]);
-    let results = [sent(0, 0); 2];
-    assert_eq!(
-        s.create(Holder::default(), named(&[0, 1]), &results, false, 1, || 9),
-        0,
-        "served without one"
-    );
+    assert_eq!(create(&mut s, named(&[0, 1]), 1, 9), 0, "served without one");
     let context = s.open(id, 1, false, named(&[2, 3]), &[], 1).expect("one partition is new");
     respond(&mut s, context, &[]);
     let grown = s.open(id, 2, false, named(&[4]), &[], 1);
     assert_eq!(grown.unwrap_err(), SessionError::NotFound);
     assert!(s.is_empty(), "its client opens another one");
     opened(&mut s, &[0, 1, 2]);
-    assert_eq!(s.create(Holder::default(), named(&[0, 1]), &results, false, EVICTION_MS, || 9), 9);
+    assert_eq!(create(&mut s, named(&[0, 1]), EVICTION_MS, 9), 9);
     assert_eq!(s.len(), 1);
 }
 
 #[test]
 fn overlong_topic_names_are_not_cached() {
     let long = || {
-        let name = "n".repeat(NAME_BYTES_MAX + 1);
+        let name = "n".repeat(250);
         let key = PartitionKey { topic_name: name.into(), ..key(0) };
         Partitions::from_iter([(key, CachedPartition::requested(0, 1024, -1, -1))])
     };
     let mut s = FetchSessions::new(9);
-    assert_eq!(
-        s.create(Holder::default(), long(), &[sent(0, 0)], false, 0, || 9),
-        0,
-        "served without one"
-    );
+    assert_eq!(create(&mut s, long(), 0, 9), 0, "served without one");
     let id = opened(&mut s, &[0]);
     assert_eq!(s.open(id, 1, false, long(), &[], 0).unwrap_err(), SessionError::NotFound);
     assert!(s.is_empty());
@@ -214,11 +215,8 @@ fn overlong_topic_names_are_not_cached() {
 fn a_full_cache_opens_no_session_until_one_can_be_evicted() {
     let mut s = FetchSessions::new(1);
     opened(&mut s, &[0]);
-    assert_eq!(s.create(Holder::default(), named(&[1]), &[sent(0, 0)], false, 1, || 9), 0);
-    assert_eq!(
-        s.create(Holder::default(), named(&[1]), &[sent(0, 0)], false, EVICTION_MS, || 9),
-        9
-    );
+    assert_eq!(create(&mut s, named(&[1]), 1, 9), 0);
+    assert_eq!(create(&mut s, named(&[1]), EVICTION_MS, 9), 9);
     assert_eq!(s.len(), 1);
 }
 
@@ -227,7 +225,8 @@ fn a_full_cache_has_room_for_another_client_and_idle_sessions_hold_nothing() {
     let mut s = FetchSessions { pools: [64, 999].map(Pool::of_items), ..FetchSessions::new(64) };
     let mut opens = |client_id: &str, id| {
         let requester = limiter::Requester { user: "u".into(), client_id: client_id.into() };
-        s.create(requester.holder_of(""), named(&[0]), &[sent(0, 0)], false, 0, || id) != 0
+        s.create(requester.holder_of(""), SessionPartitions::new(named(&[0])), false, 0, || id)
+            .is_ok()
     };
     assert_eq!((1..99).filter(|id| opens("flood", *id)).count(), 64);
     assert!(opens("other", 99));
@@ -245,4 +244,15 @@ fn after_a_full_response_only_the_next_backlogs_are_read_unless_the_read_is_repe
     let mut context = next_request(&mut s, id);
     assert_eq!(order(&mut context), Vec::from_iter(10..94));
     assert_eq!(order(&mut context), Vec::from_iter((10..1_000).chain(0..10)));
+}
+
+#[test]
+fn a_new_session_takes_its_room_from_the_last_fetches() {
+    let mut s = FetchSessions { partitions_max: 10, ..FetchSessions::new(9) };
+    s.update_holdings(0);
+    s.last_fetches.keep(server::ConnectionId(0), SessionPartitions::new(named(&[0, 1])), 0);
+    assert!(s.last_fetches.used() > 0);
+
+    assert_eq!(opened(&mut s, &Vec::from_iter(0..9)), 77);
+    assert_eq!(s.last_fetches.used(), 0);
 }

@@ -1,5 +1,6 @@
 //! Authorizes and locates the partitions of a fetch, and derives its limits.
 
+use std::hash::{DefaultHasher, Hasher};
 use std::time::Duration;
 
 use metadata::{LeaderEpoch, Offset};
@@ -10,7 +11,7 @@ use runtime::collections::HashSet;
 use runtime::task::yield_if_slice_used;
 
 use crate::error_codes::KafkaCode;
-use crate::fetch::{FetchContext, PartitionKey, Reader};
+use crate::fetch::{PartitionKey, Reader, SessionPartitions};
 use crate::request_context::{
     AuthorizedTopic, ByShard, MetadataView, Operation, RequestContext, TopicError,
 };
@@ -46,6 +47,16 @@ impl Fetcher {
             rack: if selects { request.rack_id().to_owned() } else { String::new() },
         }
     }
+
+    /// Tells this fetch's rack from others.
+    pub fn rack_hash(&self) -> u64 {
+        if self.rack.is_empty() {
+            return 0;
+        }
+        let mut hasher = DefaultHasher::new();
+        hasher.write(self.rack.as_bytes());
+        hasher.finish()
+    }
 }
 
 /// One read of a fetch's due partitions.
@@ -62,7 +73,11 @@ pub struct Plan {
 }
 
 /// Plans the reads by shard.
-pub async fn prepare(ctx: &RequestContext, fetcher: &Fetcher, context: &FetchContext) -> Plan {
+pub async fn prepare(
+    ctx: &RequestContext,
+    fetcher: &Fetcher,
+    partitions: &SessionPartitions,
+) -> Plan {
     let is_follower = fetcher.is_follower;
     let view = match is_follower {
         true => ctx.metadata().or_on_cluster(Operation::ClusterAction),
@@ -71,12 +86,12 @@ pub async fn prepare(ctx: &RequestContext, fetcher: &Fetcher, context: &FetchCon
     let denied = is_follower && ctx.cluster(Operation::ClusterAction).is_err();
     let (mut parts, mut failed, mut is_redirected) =
         (ByShard::default(), HashSet::default(), false);
-    let mut results = Vec::with_capacity(context.due().len());
+    let mut results = Vec::with_capacity(partitions.due().len());
     let reader = Reader { rack: &fetcher.rack, listener: ctx.client_listener() };
     let selects = !reader.rack.is_empty();
     // A topic's partitions are mostly adjacent, and share one lookup and access check.
     let mut previous: Option<(&PartitionKey, Result<AuthorizedTopic<'_>, TopicError>)> = None;
-    for (slot, (key, requested)) in context.due().enumerate() {
+    for (slot, (key, requested)) in partitions.selected().enumerate() {
         let topic = match previous {
             _ if denied => Err(TopicError::Denied),
             Some((other, topic)) if is_same_topic(other, key) => topic,

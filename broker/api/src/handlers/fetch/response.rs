@@ -1,17 +1,18 @@
 //! Writes Fetch responses, and records them in their sessions.
 
+use metadata::Offset;
 use protocol::fetch::{
     AbortedTransaction, DivergingEpoch, FetchRequestView, FetchResponseWriter, PartitionData,
 };
 use protocol::produce::CurrentLeader;
 use protocol::{ErrorCode, Uuid};
-use replica::TopicTraffic;
+use replica::{Read, ReadOutcome, TopicTraffic};
 use runtime::Mutant;
 use security::QuotaKind;
 use server::Reply;
 
 use super::plan::{PartitionResponse, find_topic, is_same_topic, pace};
-use crate::fetch::{FetchContext, SentState};
+use crate::fetch::{FetchContext, FetchKind, SentState, SessionPartitions};
 use crate::handlers::leader_hints::LeaderHints;
 use crate::rejections::Rejections;
 use crate::request_context::{MetadataView, RequestContext};
@@ -20,13 +21,14 @@ use crate::request_context::{MetadataView, RequestContext};
 pub fn sent(response: &PartitionResponse, read_committed: bool) -> SentState {
     match &response.result {
         Ok(read) => {
-            let notable = read.diverging.is_some() || read.preferred.is_some();
+            let notable = read.outcome.redirects();
             let end = if read_committed { read.last_stable_offset } else { read.high_watermark };
             SentState {
                 high_watermark: read.high_watermark.0,
+                last_stable_offset: read.last_stable_offset.0,
                 log_start_offset: read.log_start_offset.0,
                 bytes: read.bytes,
-                has_backlog: read.has_more && !read.is_loading,
+                has_backlog: read.outcome.has_backlog(),
                 notable,
                 failed: false,
                 end_offset: (!notable).then_some(end.0),
@@ -34,6 +36,7 @@ pub fn sent(response: &PartitionResponse, read_committed: bool) -> SentState {
         }
         Err(_) => SentState {
             high_watermark: -1,
+            last_stable_offset: -1,
             log_start_offset: -1,
             bytes: 0,
             has_backlog: false,
@@ -42,6 +45,38 @@ pub fn sent(response: &PartitionResponse, read_committed: bool) -> SentState {
             end_offset: None,
         },
     }
+}
+
+/// Adds the idle partitions of a full fetch to the results of the due ones, in request order.
+pub fn with_idle_partitions(
+    partitions: &mut SessionPartitions,
+    results: Vec<PartitionResponse>,
+) -> Vec<PartitionResponse> {
+    if results.len() == partitions.all().len() {
+        return results;
+    }
+
+    let mut read = partitions.select_all().into_iter().zip(results).peekable();
+    let response = |position: &u32| match read.next_if(|(due, _)| due == position) {
+        Some((_, response)) => response,
+        None => idle_response(partitions, *position),
+    };
+    partitions.due().iter().map(response).collect()
+}
+
+/// Repeats the offsets of a partition's last read.
+fn idle_response(partitions: &SessionPartitions, position: u32) -> PartitionResponse {
+    let (key, cached) = partitions.at(position);
+    let read = Read {
+        high_watermark: Offset(cached.sent_high_watermark),
+        last_stable_offset: Offset(cached.sent_last_stable_offset),
+        log_start_offset: Offset(cached.sent_log_start_offset),
+        records: Vec::new(),
+        aborted: Vec::new(),
+        bytes: 0,
+        outcome: ReadOutcome::AtEnd,
+    };
+    PartitionResponse { key: key.clone(), result: Ok(read) }
 }
 
 pub async fn write_response(
@@ -94,37 +129,43 @@ pub async fn write_response(
     ctx.throttled(Reply::segments(segments), throttle_ms)
 }
 
-/// Records a response in its session, and removes the partitions that it need not include. Returns
-/// the session id.
+/// Records a response in its session or as its connection's last fetch, and removes the partitions
+/// that it need not include. Returns the session id.
 fn update_session(
     ctx: &RequestContext,
     context: FetchContext,
     read_committed: bool,
     results: &mut Vec<PartitionResponse>,
 ) -> i32 {
-    if matches!(context, FetchContext::Full { .. }) {
-        ctx.claim_fetch_session_slots();
+    let FetchContext { kind, mut partitions } = context;
+    if kind.is_full() {
+        partitions.record_read(results.iter().map(|it| sent(it, read_committed)));
     }
-    let (mut sessions, now_ms) = ctx.fetch_sessions();
-    let session_id = match context {
-        FetchContext::Sessionless(_) => 0,
-        FetchContext::Incremental { id, mut partitions } => {
+
+    let session = match kind {
+        FetchKind::Sessionless => Err(partitions),
+        FetchKind::Opening { uses_topic_ids } => {
+            ctx.claim_fetch_session_slots();
+            let holder = ctx.requester().holder_of("");
+            let (mut sessions, now_ms) = ctx.fetch_sessions();
+            sessions.create(holder, partitions, uses_topic_ids, now_ms, runtime::random::u64)
+        }
+        FetchKind::Incremental { id } => {
             let mut slot = 0;
             results.retain(|response| {
                 slot += 1;
                 partitions.record_sent(slot - 1, &sent(response, read_committed))
             });
-            sessions.give_back(id, partitions);
-            id
-        }
-        FetchContext::Full { partitions, uses_topic_ids } => {
-            let all: Vec<SentState> = results.iter().map(|it| sent(it, read_committed)).collect();
-            let holder = ctx.requester().holder_of("");
-            sessions.create(holder, partitions, &all, uses_topic_ids, now_ms, runtime::random::u64)
+            ctx.fetch_sessions().0.give_back(id, partitions);
+            Ok(id)
         }
     };
-    ctx.metrics().fetch_sessions.set(sessions.len() as u64);
-    session_id
+    ctx.count_fetch_sessions();
+
+    session.unwrap_or_else(|partitions| {
+        ctx.keep_last_fetch(partitions);
+        0
+    })
 }
 
 fn write_partition(
@@ -142,7 +183,17 @@ fn write_partition(
             return;
         }
     };
-    let was_read = read.diverging.is_none() && read.preferred.is_none();
+    let was_read = !read.outcome.redirects();
+    let preferred_read_replica = match read.outcome {
+        ReadOutcome::Preferred(node) => node.0,
+        _ => -1,
+    };
+    let diverging_epoch = match read.outcome {
+        ReadOutcome::Diverging { epoch, end_offset } => {
+            Some(DivergingEpoch { epoch: epoch.0, end_offset: end_offset.0 })
+        }
+        _ => None,
+    };
     let aborted = read.aborted.iter();
     let aborted: Vec<_> = aborted
         .map(|it| AbortedTransaction { producer_id: it.producer_id, first_offset: it.first_offset })
@@ -155,12 +206,9 @@ fn write_partition(
         log_start_offset: read.log_start_offset.0,
         // Null if nothing was read, as in Kafka.
         aborted_transactions: (committed && was_read).then_some(&aborted[..]),
-        preferred_read_replica: read.preferred.map_or(-1, |node| node.0),
+        preferred_read_replica,
         records: &read.records,
-        diverging_epoch: read
-            .diverging
-            .map(|(epoch, end)| (epoch.0, end.0))
-            .map(|(epoch, end_offset)| DivergingEpoch { epoch, end_offset }),
+        diverging_epoch,
         ..PartitionData::failure(index, ErrorCode::None)
     };
     writer.partition(&data);
@@ -170,14 +218,15 @@ fn write_partition(
 /// share one, or whose login has expired. The session keeps its state, and a full fetch opens
 /// none (KIP-219).
 pub fn over_quota(ctx: &RequestContext, context: FetchContext) -> Reply {
-    let session_id = match context {
-        FetchContext::Incremental { id, mut partitions } => {
+    let FetchContext { kind, mut partitions } = context;
+    let session_id = match kind {
+        FetchKind::Incremental { id } => {
             // Keeps the list of due partitions from growing with each request.
             partitions.select_due();
             ctx.fetch_sessions().0.give_back(id, partitions);
             id
         }
-        FetchContext::Full { .. } | FetchContext::Sessionless(_) => 0,
+        FetchKind::Opening { .. } | FetchKind::Sessionless => 0,
     };
     // Clients accept an empty response only with a throttle time.
     let throttle_ms = ctx.charge(QuotaKind::ConsumerByteRate, 0).max(1);
