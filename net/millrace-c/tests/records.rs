@@ -177,7 +177,7 @@ fn a_writer_that_expects_the_wrong_offset_learns_the_end() {
     assert!(write_at(topic, 0).is_none());
     let error = write_at(topic, 0).unwrap();
     assert_eq!((error.status, error.end_offset), (MILLRACE_ERROR_CONDITION_FAILED, 1));
-    assert_eq!(caller.send(topic, b"v"), MILLRACE_ERROR_EARLIER_RECORD_FAILED);
+    fails(caller.send(topic, b"v"), MILLRACE_ERROR_EARLIER_RECORD_FAILED, "expect_offset again");
     fails(millrace_resume_sending(client, topic, 0), MILLRACE_ERROR_WRONG_STATE, "expected offset");
     fails(millrace_expect_offset(client, topic, 0, -1), MILLRACE_ERROR_INVALID, "offset");
     fails(millrace_expect_offset(client, topic, -1, 0), MILLRACE_ERROR_INVALID, "partition");

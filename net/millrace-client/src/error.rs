@@ -81,8 +81,12 @@ pub enum Error {
     /// The record was still queued when its transaction was aborted.
     #[error("the transaction was aborted")]
     Aborted,
-    /// The partition has [stopped](crate::Options::stop_on_failure).
-    #[error("an earlier record of the partition has failed; resume the partition to send more")]
+    /// The partition has stopped, by [`stop_on_failure`](crate::Options::stop_on_failure) or after
+    /// [`expect_offset`](crate::Producer::expect_offset).
+    #[error(
+        "an earlier record of the partition has failed; await its deliveries, then call \
+         expect_offset again if appends are conditional, or else resume sending"
+    )]
     EarlierRecordFailed,
     /// The log did not end at the [expected offset](crate::Producer::expect_offset).
     #[error("the log ends at offset {end_offset}, not at the expected offset")]

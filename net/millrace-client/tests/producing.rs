@@ -318,6 +318,24 @@ fn conditional_batches_are_pipelined_split_and_retried() {
 }
 
 #[test]
+fn after_a_lost_race_the_advised_call_lets_the_writer_continue() {
+    let mut world = warm(options());
+    let partition = world.topic.partition(0);
+    world.session.producer(0).expect_offset(partition, 1).unwrap();
+    crate::consuming::append(&mut world, 0, 1..2);
+    world.send(0, 7..8);
+    world.run_ms(500);
+    let advice = world.try_send(0, 9).unwrap_err().to_string();
+    assert!(advice.contains("call expect_offset again if appends are conditional"), "{advice}");
+
+    assert_eq!(outcomes(&mut world), "N");
+    world.session.producer(0).expect_offset(partition, 2).unwrap();
+    world.send(0, 2..3);
+    world.run_ms(500);
+    assert_eq!(world.brokers.logs[0].numbers(), [0, 1, 2]);
+}
+
+#[test]
 fn a_conditional_batch_takes_no_more_records_in_a_new_epoch() {
     let mut world = warm(options());
     world.session.producer(0).expect_offset(world.topic.partition(0), 1).unwrap();
