@@ -393,6 +393,13 @@ millrace_status millrace_seek_to_time(millrace_client *client,
                                       int32_t partition,
                                       int64_t timestamp_ms);
 
+// Declares that the records which you have taken from the partition so far were a replay, and not
+// the input of the next transaction. No abort returns to them. Call it before you take the first
+// input. It also continues a partition whose MILLRACE_ERROR_STOPPED asks for this call.
+millrace_status millrace_end_replay(millrace_client *client,
+                                    millrace_topic topic,
+                                    int32_t partition);
+
 // Stops reading a partition at its position. Its fetched records are kept.
 millrace_status millrace_pause(millrace_client *client, millrace_topic topic, int32_t partition);
 

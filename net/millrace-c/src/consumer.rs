@@ -217,6 +217,18 @@ pub extern "C" fn millrace_seek_to_time(
     change(client, (topic, partition), |consumer, it| consumer.seek(it, start))
 }
 
+/// Declares that the records which you have taken from the partition so far were a replay, and not
+/// the input of the next transaction. No abort returns to them. Call it before you take the first
+/// input. It also continues a partition whose MILLRACE_ERROR_STOPPED asks for this call.
+#[unsafe(no_mangle)]
+pub extern "C" fn millrace_end_replay(
+    client: Handle,
+    topic: millrace_topic,
+    partition: i32,
+) -> millrace_status {
+    change(client, (topic, partition), |consumer, it| consumer.end_replay(it))
+}
+
 /// Stops reading a partition at its position. Its fetched records are kept.
 #[unsafe(no_mangle)]
 pub extern "C" fn millrace_pause(

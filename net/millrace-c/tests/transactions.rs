@@ -138,3 +138,36 @@ fn a_transaction_commits_or_rewinds_the_consumer_of_the_same_or_another_client()
     let successor = reader(&cluster, &MATCHER[..1], c"orders");
     assert_eq!(value(successor.take(millrace_next_record)), b"c");
 }
+
+#[test]
+fn an_abort_after_a_replay_names_the_call_that_ends_it() {
+    let cluster = cluster_with_orders();
+    let matcher = reader(&cluster, &MATCHER, c"orders");
+    let (client, orders) = (matcher.handle(), matcher.open(c"orders"));
+    forward(&matcher, matcher.open(c"fills"), b"a");
+    ok(millrace_transact_commit(client));
+    matcher.event(MILLRACE_EVENT_TRANSACTION_COMMITTED);
+
+    for ends_replay in [true, false] {
+        ok(millrace_seek(client, orders, 0, 0));
+        assert_eq!(value(matcher.take(millrace_next_record)), b"a");
+        if ends_replay {
+            ok(millrace_end_replay(client, orders, 0));
+        }
+        assert_eq!(value(matcher.take(millrace_next_record)), b"b");
+        ok(millrace_begin_transaction(client));
+        ok(millrace_abort_transaction(client));
+        matcher.event(MILLRACE_EVENT_TRANSACTION_ABORTED);
+
+        if !ends_replay {
+            let mut reads = (0..TIMEOUT_MS / 100).map(|_| {
+                ok(millrace_wait(client, 100));
+                status(|out| millrace_next_record(client, out))
+            });
+            let read = reads.find(|it| *it != MILLRACE_NONE).unwrap();
+            fails(read, MILLRACE_ERROR_STOPPED, "millrace_end_replay");
+            ok(millrace_end_replay(client, orders, 0));
+        }
+        assert_eq!(value(matcher.take(millrace_next_record)), b"b");
+    }
+}

@@ -13,6 +13,7 @@ use record::Codec;
 use crate::exactly_once::{begin, send_offsets, transactional};
 use crate::groups::in_group;
 use crate::mock::{Brokers, Fault, World, batch};
+use crate::replay::end_replay;
 
 const ORDERS: i32 = 0;
 const FILLS: i32 = 1;
@@ -49,7 +50,8 @@ enum GoLive {
 #[derive(Debug, Clone, Copy)]
 enum Step {
     Fill(Style, u64, Ending),
-    Replay(u64, GoLive),
+    /// With whether the matcher ends the replay. If not, it does so after its next transaction.
+    Replay(u64, GoLive, bool),
     LoadInstruments,
     Pause,
     Elect(i32),
@@ -64,7 +66,8 @@ fn step() -> impl Strategy<Value = Step> {
     let go_live = select(&[ReadOn, Seek, Reassign, ReadAheadAndReturn][..]);
     prop_oneof![
         6 => (style, 1..5u64, ending).prop_map(|(style, count, end)| Step::Fill(style, count, end)),
-        3 => (0..20u64, go_live).prop_map(|(count, go_live)| Step::Replay(count, go_live)),
+        3 => (0..20u64, go_live, any::<bool>())
+            .prop_map(|(count, go_live, ends)| Step::Replay(count, go_live, ends)),
         1 => Just(Step::LoadInstruments),
         1 => Just(Step::Pause),
         1 => (0..3).prop_map(Step::Elect),
@@ -74,13 +77,15 @@ fn step() -> impl Strategy<Value = Step> {
 struct Matcher {
     world: World,
     filled: u64,
+    has_open_replay: bool,
 }
 
 impl Matcher {
     fn start(brokers: Brokers, filled: u64) -> Matcher {
         let mut options = transactional(in_group());
         options.delivery_timeout = Duration::from_millis(300);
-        let mut matcher = Matcher { world: World::unconnected(options), filled };
+        let mut matcher =
+            Matcher { world: World::unconnected(options), filled, has_open_replay: false };
         matcher.world.brokers = brokers;
         matcher.assign(ORDERS, Start::Committed);
         matcher
@@ -107,10 +112,14 @@ impl Matcher {
         self.world.session.consumer().unassign(self.world.topic.partition(partition)).unwrap();
     }
 
-    fn replay(&mut self, count: u64, go_live: GoLive) {
+    fn replay(&mut self, count: u64, go_live: GoLive, ends: bool) {
         let first = self.filled.saturating_sub(count);
         self.assign(ORDERS, Start::Offset(first as i64));
         self.take(first..self.filled);
+        self.has_open_replay = !ends;
+        if ends {
+            end_replay(&mut self.world).unwrap();
+        }
         match go_live {
             GoLive::ReadOn => {}
             GoLive::Seek => self.assign(ORDERS, Start::Offset(self.filled as i64)),
@@ -186,12 +195,15 @@ impl Matcher {
             ([Event::TransactionAborted { .. }], false) => {}
             (events, _) => panic!("{ending:?} ended with {events:?}"),
         }
+        if std::mem::take(&mut self.has_open_replay) {
+            end_replay(world).unwrap();
+        }
     }
 
     fn play(&mut self, step: Step) {
         match step {
             Step::Fill(style, count, ending) => self.fill(style, count, ending),
-            Step::Replay(count, go_live) => self.replay(count, go_live),
+            Step::Replay(count, go_live, ends) => self.replay(count, go_live, ends),
             Step::LoadInstruments => self.while_paused(|matcher| {
                 matcher.assign(INSTRUMENTS, Start::Earliest);
                 matcher.take(1000..1002);

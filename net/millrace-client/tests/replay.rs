@@ -1,15 +1,24 @@
 //! Records that are taken outside of a transaction: replayed, or read ahead for the next one.
 
-use millrace_client::{Error, Event, Start};
+use millrace_client::{Error, ErrorClass, Event, Start};
+use protocol::ApiKey;
 
-use crate::consuming::{append, reader};
+use crate::consuming::{append, reader, stop_cause};
 use crate::exactly_once::{abort, begin, commits, member, send_offsets, transact, transactional};
 use crate::groups::in_group;
-use crate::mock::World;
+use crate::mock::{Fault, World, options};
 
 pub fn seek(world: &mut World, start: Start) {
     world.session.consumer().seek(world.topic.partition(0), start).unwrap();
     world.run_ms(1000);
+}
+
+pub fn end_replay(world: &mut World) -> Result<(), Error> {
+    world.session.consumer().end_replay(world.topic.partition(0))
+}
+
+fn position(world: &mut World) -> Option<i64> {
+    world.session.consumer().position(world.topic.partition(0))
 }
 
 fn take(world: &mut World, numbers: std::ops::Range<u64>) {
@@ -21,6 +30,13 @@ fn replayer() -> World {
     let mut world = reader(transactional(in_group()));
     append(&mut world, 0, 0..6);
     world.run_ms(500);
+    world
+}
+
+/// Like [`replayer`], in a group that has committed records 0 to 3.
+fn restarted() -> World {
+    let mut world = replayer();
+    world.brokers.coordinators.committed.insert(0, 4);
     world
 }
 
@@ -98,5 +114,191 @@ fn a_partition_stays_a_reference_through_an_abort_but_not_once_it_was_input() {
         begin(&mut world);
         send_offsets(&mut world);
         assert_eq!(commits(&mut world), !is_input);
+    }
+}
+
+#[test]
+fn a_job_that_starts_below_the_groups_offset_gets_its_aborted_input_again() {
+    for sends_offsets in [false, true] {
+        let mut world = restarted();
+        for _ in 0..2 {
+            take(&mut world, 0..2);
+            begin(&mut world);
+            world.send(1, 0..2);
+            if sends_offsets {
+                send_offsets(&mut world);
+            }
+            world.session.producer(0).abort_transaction().unwrap();
+            assert_eq!(position(&mut world), Some(0));
+            world.run_ms(500);
+        }
+
+        take(&mut world, 0..2);
+        begin(&mut world);
+        send_offsets(&mut world);
+        assert!(commits(&mut world));
+        take(&mut world, 2..6);
+        begin(&mut world);
+        abort(&mut world);
+        assert_eq!(world.read(), [2, 3, 4, 5]);
+    }
+}
+
+#[test]
+fn an_abort_returns_to_the_end_of_a_replay_whatever_the_group_has() {
+    for committed in [None, Some((0, 0)), Some((0, 2)), Some((0, 4))] {
+        for replayed in [0, 2] {
+            let mut world = replayer();
+            world.brokers.coordinators.committed.extend(committed);
+            take(&mut world, 0..replayed);
+            end_replay(&mut world).unwrap();
+            take(&mut world, replayed..4);
+            begin(&mut world);
+            take(&mut world, 4..5);
+            abort(&mut world);
+            assert_eq!(world.read(), Vec::from_iter(replayed..6));
+            assert_eq!(world.count(ApiKey::OffsetFetch), 0);
+        }
+    }
+}
+
+/// Takes records and begins a transaction.
+type Program = fn(&mut World);
+
+/// Each with its first input if the records before were a replay.
+const AMBIGUOUS: [(Program, u64); 4] = [
+    (
+        |world| {
+            take(world, 0..4);
+            begin(world);
+        },
+        4,
+    ),
+    (
+        |world| {
+            take(world, 0..5);
+            begin(world);
+        },
+        4,
+    ),
+    (
+        |world| {
+            take(world, 0..2);
+            begin(world);
+            take(world, 2..3);
+        },
+        2,
+    ),
+    (
+        |world| {
+            take(world, 0..1);
+            seek(world, Start::Offset(2));
+            begin(world);
+        },
+        4,
+    ),
+];
+
+#[test]
+fn an_abort_that_may_repeat_a_replay_stops_the_partition_until_either_advised_call() {
+    for (program, first_input) in AMBIGUOUS {
+        for is_replay in [false, true] {
+            let mut world = restarted();
+            program(&mut world);
+            abort(&mut world);
+            for _ in 0..2 {
+                let cause = stop_cause(&mut world);
+                assert!(cause.to_string().contains("call end_replay"), "{cause}");
+                assert_eq!(cause.class(), ErrorClass::Hopeless);
+                assert_eq!(position(&mut world), Some(0));
+                world.session.consumer().resume(world.topic.partition(0)).unwrap();
+                world.run_ms(500);
+            }
+
+            stop_cause(&mut world);
+            if is_replay {
+                end_replay(&mut world).unwrap();
+                world.run_ms(500);
+                assert_eq!(world.read(), Vec::from_iter(first_input..6));
+            } else {
+                seek(&mut world, Start::Offset(0));
+                assert_eq!(world.read(), Vec::from_iter(0..6));
+            }
+        }
+    }
+}
+
+#[test]
+fn no_commit_moves_the_group_back_to_what_may_be_a_replay() {
+    let mut world = restarted();
+    take(&mut world, 0..5);
+    begin(&mut world);
+    abort(&mut world);
+
+    world.session.consumer().commit().unwrap();
+    begin(&mut world);
+    send_offsets(&mut world);
+    assert!(commits(&mut world));
+    assert_eq!(world.brokers.coordinators.committed[&0], 4);
+}
+
+#[test]
+fn ending_a_replay_does_not_drop_the_input_of_a_transaction() {
+    let mut world = restarted();
+    take(&mut world, 0..2);
+    begin(&mut world);
+    take(&mut world, 2..3);
+    end_replay(&mut world).unwrap();
+    abort(&mut world);
+
+    take(&mut world, 2..4);
+    begin(&mut world);
+    send_offsets(&mut world);
+    assert!(matches!(end_replay(&mut world), Err(Error::WrongState { .. })));
+    abort(&mut world);
+    assert_eq!(world.read(), [2, 3, 4, 5]);
+}
+
+#[test]
+fn a_commit_does_not_cover_the_records_after_a_later_seek() {
+    for begins_first in [false, true] {
+        let mut world = replayer();
+        begin(&mut world);
+        take(&mut world, 0..4);
+        send_offsets(&mut world);
+        world.session.producer(0).commit_transaction().unwrap();
+        seek(&mut world, Start::Offset(0));
+        if begins_first {
+            begin(&mut world);
+        }
+        take(&mut world, 0..2);
+        if !begins_first {
+            begin(&mut world);
+        }
+        abort(&mut world);
+        assert_eq!(world.read(), Vec::from_iter(0..6));
+    }
+}
+
+#[test]
+fn an_older_group_offset_is_not_taken_for_a_commit_with_an_unknown_outcome() {
+    for (committed, first) in [(4, 0), (2, 2)] {
+        let mut world = reader(in_group());
+        append(&mut world, 0, 0..6);
+        world.run_ms(500);
+        take(&mut world, 0..2);
+
+        let mut writer = World::new(transactional(options()));
+        begin(&mut writer);
+        let offsets = world.session.consumer().offsets().unwrap();
+        writer.session.producer(0).send_offsets(offsets).unwrap();
+        writer.fault(ApiKey::EndTxn, Fault::Replace(Vec::new()));
+        writer.session.producer(0).commit_transaction().unwrap();
+        writer.run_ms(500);
+        drop(writer);
+
+        world.brokers.coordinators.committed.insert(0, committed);
+        world.run_ms(500);
+        assert_eq!(world.read(), Vec::from_iter(first..6));
     }
 }

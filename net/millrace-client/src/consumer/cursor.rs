@@ -10,8 +10,8 @@ use protocol::Uuid;
 use record::BatchHeader;
 
 use super::commits::Positions;
-use super::offsets::Stage;
 use super::progress::{Progress, Uncommitted};
+use super::replay::ReplayCheck;
 use crate::network::Serial;
 use crate::{Error, TopicPartition};
 
@@ -61,22 +61,6 @@ pub(super) struct Ends {
     pub last_stable_offset: i64,
 }
 
-/// The records of an abort that were taken outside of its transaction.
-#[derive(Debug, Clone, Copy)]
-pub(super) struct Rewind {
-    from: Position,
-    /// Unknown during a seek.
-    to: Option<Position>,
-}
-
-impl Rewind {
-    /// The position after those that the group has committed.
-    pub fn target(self, committed: Position) -> Position {
-        let capped = self.to.filter(|to| to.offset < committed.offset).unwrap_or(committed);
-        if capped.offset > self.from.offset { capped } else { self.from }
-    }
-}
-
 /// A request that includes the partition.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Pending {
@@ -97,7 +81,8 @@ pub(super) struct Cursor {
     pub generation: u64,
     /// Where reading starts while there is no position.
     start: Start,
-    /// Whether the application has chosen the start, and no transaction has taken a record since.
+    /// Whether the application has chosen the start, and since then has neither ended the replay
+    /// nor taken a record inside a transaction.
     pub is_replaying: bool,
     pub position: Option<Position>,
     pub uncommitted: Option<Uncommitted>,
@@ -107,8 +92,8 @@ pub(super) struct Cursor {
     pub is_denied: bool,
     /// Where [`Start::Committed`] leads if the group has no offset: the latest rewind's target.
     pub rewound_to: Option<Position>,
-    /// Limits where the group's offset leads, from an abort until the next seek.
-    pub rewind: Option<Rewind>,
+    /// While this is set, the position is neither fetched nor committed.
+    pub replay_check: Option<ReplayCheck>,
     pub fetching: Fetching,
     /// Of the latest successful fetch.
     pub ends: Option<Ends>,
@@ -137,8 +122,15 @@ impl Cursor {
     }
 
     pub fn forget_replayed(&mut self) {
-        if self.has_only_replayed() {
-            (self.uncommitted, self.before_seek) = (None, None);
+        if self.is_replaying {
+            self.drop_replay();
+        }
+    }
+
+    fn drop_replay(&mut self) {
+        self.uncommitted = self.uncommitted.and_then(Uncommitted::without_replay);
+        if self.uncommitted.is_none() {
+            self.before_seek = None;
         }
     }
 
@@ -180,6 +172,9 @@ impl Cursors {
         let topic_id = revoked.map_or(topic_id, |it| it.topic_id);
         let former = self.all.get(&partition).filter(|it| it.topic_id == topic_id);
         let mut uncommitted = former.and_then(|it| it.uncommitted);
+        if let Some(uncommitted) = &mut uncommitted {
+            self.progress.on_seek(uncommitted);
+        }
         let before_seek = former.and_then(|it| match it.position {
             Some(position) => uncommitted.map(|_| position),
             None => it.before_seek,
@@ -196,7 +191,7 @@ impl Cursors {
             before_seek: before_seek.filter(|_| position.is_none()),
             is_denied: former.is_some_and(|it| it.is_denied),
             rewound_to: rewound.map(|it| it.from).or(former.and_then(|it| it.rewound_to)),
-            rewind: None,
+            replay_check: None,
             fetching: position.map_or(Fetching::Locating(start), Fetching::From),
             ends: former.and_then(|it| it.ends),
             fresh_end: former.and_then(|it| it.fresh_end).or(asked_again),
@@ -248,23 +243,39 @@ impl Cursors {
         }
     }
 
+    /// No abort returns to the records that were taken from the partition before a transaction.
+    pub fn end_replay(&mut self, partition: TopicPartition) -> Result<(), Error> {
+        self.progress.settle(&mut self.all);
+        let Cursor { uncommitted, replay_check, topic_id, .. } = *self.get(partition)?;
+        if uncommitted.is_some_and(|it| self.progress.has_sent_any(partition, it)) {
+            let problem = "a transaction has the offset of these records; await its event";
+            return Err(Error::WrongState { problem });
+        }
+
+        if let Some(position) = replay_check.and_then(|it| it.after_replay) {
+            self.set(partition, topic_id, Start::Offset(position.offset));
+        }
+        let cursor = self.get(partition)?;
+        cursor.drop_replay();
+        cursor.is_replaying = false;
+        Ok(())
+    }
+
     /// Returns to the first uncommitted record of each partition. If the outcome of a commit is
-    /// unknown, or records may have been replayed, only the group's coordinator knows that record.
+    /// unknown, only the group's coordinator knows which record that is.
     #[cold]
     pub fn rewind(&mut self) {
         self.progress.settle(&mut self.all);
         for partition in Vec::from_iter(self.all.keys().copied()) {
-            let is_in_doubt = self.progress.is_at(partition, Stage::Committing);
+            let committing = self.progress.committing(partition);
             let Ok(cursor) = self.get(partition) else { continue };
             cursor.before_seek = None;
-            let Some(Uncommitted { from, input_from, .. }) = cursor.uncommitted.take() else {
-                continue;
-            };
-            (cursor.start, cursor.rewound_to) = (Start::Committed, Some(from));
-            let to = input_from.or(cursor.position);
-            let is_known = !is_in_doubt && to.is_some_and(|to| to.offset <= from.offset);
-            cursor.rewind = (!is_in_doubt).then_some(Rewind { from, to });
-            cursor.position = is_known.then_some(from);
+            let Some(uncommitted) = cursor.uncommitted.take() else { continue };
+
+            cursor.start = Start::Committed;
+            cursor.rewound_to = Some(uncommitted.from);
+            cursor.replay_check = uncommitted.replay_check(cursor.position, committing);
+            cursor.position = committing.is_none().then_some(uncommitted.from);
             _ = self.discard(partition);
         }
         self.progress.on_rewound();
@@ -276,7 +287,10 @@ impl Cursors {
         let generation = self.generation;
         let cursor = self.get(partition)?;
         cursor.generation = generation;
-        cursor.fetching = cursor.position.map_or(Fetching::Locating(cursor.start), Fetching::From);
+        cursor.fetching = match cursor.position {
+            Some(position) if cursor.replay_check.is_none() => Fetching::From(position),
+            _ => Fetching::Locating(cursor.start),
+        };
         cursor.pending = None;
         Ok(cursor)
     }

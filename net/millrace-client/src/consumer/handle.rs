@@ -176,6 +176,37 @@ impl Consumer<'_> {
         Ok(())
     }
 
+    /// Declares that the records which you have taken from the partition so far were a replay, and
+    /// not the input of the next transaction. No abort returns to them. Call it before you take the
+    /// first input; right after a seek, it declares that all records from there on are input.
+    ///
+    /// Without this call, an abort returns to the first record. If the group's offset shows that
+    /// this could repeat a replay, the partition [stops](Error::Stopped) instead. This call then
+    /// continues it at the group's offset, or at an earlier record that the transaction took.
+    ///
+    /// ```
+    /// # use millrace_client::{Client, Error, Start, TopicPartition};
+    /// # fn load(mut client: Client, orders: TopicPartition, end: i64) -> Result<(), Error> {
+    /// client.consumer().assign(orders, Start::Earliest)?;
+    /// while client.consumer().position(orders) < Some(end) {
+    ///     if client.consumer().next_record()?.is_none() {
+    ///         client.poll()?;
+    ///     }
+    /// }
+    /// client.consumer().seek(orders, Start::Offset(end))?;
+    /// client.consumer().end_replay(orders)?;
+    /// # Ok(()) }
+    /// ```
+    ///
+    /// # Errors
+    /// [`Error::WrongState`] if the partition is not assigned, or while an unfinished transaction
+    /// has the offset of these records.
+    pub fn end_replay(&mut self, partition: TopicPartition) -> Result<(), Error> {
+        self.receiver.follow_aborts();
+        self.receiver.has_work = true;
+        self.receiver.cursors.end_replay(partition)
+    }
+
     /// Stops reading a partition at its position. Its fetched records and connections are kept.
     ///
     /// # Errors
@@ -205,6 +236,7 @@ impl Consumer<'_> {
                     || is_failing(metadata, it.topic))
         });
         counted
+            .filter(|(_, cursor)| cursor.replay_check.is_none())
             .filter_map(|(it, cursor)| {
                 Some((*it, (cursor.topic_id, cursor.position.or(cursor.before_seek)?)))
             })

@@ -60,9 +60,10 @@ pub(super) fn reset(
 
 fn found(partition: TopicPartition, cursor: &mut Cursor, buffer: &mut Buffer, position: Position) {
     cursor.fetching = Fetching::From(position);
+    let was_checking = cursor.replay_check.take().is_some();
     match cursor.position {
-        Some(_) => buffer.push(partition, cursor, Item::Reset(position)),
-        None => cursor.position = Some(position),
+        Some(_) if !was_checking => buffer.push(partition, cursor, Item::Reset(position)),
+        _ => cursor.position = Some(position),
     }
 }
 
@@ -260,8 +261,10 @@ pub(super) fn on_committed(
         let Some(cursor) = cursors.take_pending(partition, response.serial) else { continue };
         match code.known() {
             Code::None if position.offset >= 0 => {
-                let position = cursor.rewind.map_or(position, |it| it.target(position));
-                found(partition, cursor, buffer, position);
+                match cursor.replay_check.as_mut().map_or(Ok(position), |it| it.resolve(position)) {
+                    Ok(position) => found(partition, cursor, buffer, position),
+                    Err(cause) => buffer.stop(partition, cursor, cause),
+                }
             }
             Code::None => match cursor.rewound_to {
                 Some(position) => found(partition, cursor, buffer, position),

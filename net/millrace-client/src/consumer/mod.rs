@@ -15,6 +15,7 @@ mod progress;
 mod receiver;
 mod record;
 mod recreation;
+mod replay;
 mod succession;
 
 pub use cursor::Start;

@@ -3,8 +3,8 @@
 //! Each such record is covered by the next offsets that commit, or read again after an abort. If
 //! its partition leaves before a transaction has its offset, no offsets are valid until an abort.
 //!
-//! A record that is taken inside a transaction is input. One that is taken outside may be read
-//! ahead for the next transaction, or only replayed: it is input unless the group has committed it.
+//! A record that is taken outside a transaction is input to the next one, unless the application
+//! ends a replay first.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -13,6 +13,7 @@ use super::commits::Positions;
 use super::cursor::{Cursor, Position};
 use super::member::Membership;
 use super::offsets::{Counters, Stage};
+use super::replay::ReplayCheck;
 use crate::metadata::Metadata;
 use crate::{GroupOffsets, TopicPartition};
 
@@ -31,6 +32,23 @@ pub(super) struct Uncommitted {
     last: u64,
     /// The number of the last record that was taken inside a transaction.
     last_input: u64,
+    /// Whether some were taken outside a transaction while the cursor was replaying.
+    may_be_replay: bool,
+    seek: Option<Seek>,
+}
+
+/// A seek that has followed uncommitted records.
+#[derive(Debug, Clone, Copy)]
+struct Seek {
+    /// The number of the last record before it.
+    last_record: u64,
+    /// The position before the records that were taken since.
+    from: Option<Position>,
+}
+
+#[inline]
+fn lower(known: Option<Position>, position: Position) -> Position {
+    known.filter(|it| it.offset <= position.offset).unwrap_or(position)
 }
 
 impl Uncommitted {
@@ -40,6 +58,40 @@ impl Uncommitted {
         if self.input_from.is_some_and(|it| it.offset < committed.offset) {
             self.input_from = Some(committed);
         }
+    }
+
+    /// Leaves out the records that these offsets cover, which those after a later seek are not.
+    fn settle(&mut self, offsets: &GroupOffsets, committed: Position) {
+        self.input_from.take_if(|_| self.last_input <= offsets.last_record());
+        let later_seek = self.seek.filter(|it| it.last_record >= offsets.last_record());
+        self.advance(lower(later_seek.and_then(|it| it.from), committed));
+    }
+
+    /// The records that remain if those before the first transactional one were a replay.
+    pub fn without_replay(self) -> Option<Uncommitted> {
+        let input_from = self.input_from?;
+        if !self.may_be_replay {
+            return Some(self);
+        }
+        Some(Uncommitted { from: input_from, may_be_replay: false, seek: None, ..self })
+    }
+
+    /// What an abort at this position must check before it returns to the first record.
+    pub fn replay_check(
+        self,
+        position: Option<Position>,
+        committing: Option<i64>,
+    ) -> Option<ReplayCheck> {
+        let Uncommitted { from, input_from, .. } = self;
+        let is_all_input = input_from.or(position).is_some_and(|it| it.offset <= from.offset);
+        if !self.may_be_replay || is_all_input {
+            return None;
+        }
+
+        let is_undivided = input_from.is_none()
+            && self.seek.is_none_or(|seek| seek.from.is_some_and(|it| it.offset == from.offset));
+        let undivided_until = position.filter(|_| is_undivided).map(|it| it.offset);
+        Some(ReplayCheck { from, input_from, undivided_until, committing, after_replay: None })
     }
 }
 
@@ -66,16 +118,32 @@ impl Progress {
             first: number,
             last: 0,
             last_input: 0,
+            may_be_replay: false,
+            seek: None,
         });
         all.last = number;
         if from.offset < all.from.offset {
             all.from = from;
         }
+        if let Some(seek) = &mut all.seek {
+            seek.from = Some(lower(seek.from, from));
+        }
+
         if self.counters.is_in_transaction() {
-            (all.last_input, cursor.is_replaying) = (number, false);
-            if all.input_from.is_none_or(|it| from.offset < it.offset) {
-                all.input_from = Some(from);
-            }
+            all.last_input = number;
+            all.input_from = Some(lower(all.input_from, from));
+            cursor.is_replaying = false;
+        }
+        all.may_be_replay |= cursor.is_replaying;
+    }
+
+    /// Notes a seek after these records. An earlier seek stays while offsets from before it may
+    /// still commit.
+    pub fn on_seek(&self, uncommitted: &mut Uncommitted) {
+        let is_needed =
+            |seek: Seek| self.outstanding.iter().any(|it| it.last_record() <= seek.last_record);
+        if !uncommitted.seek.is_some_and(is_needed) {
+            uncommitted.seek = Some(Seek { last_record: self.counters.records(), from: None });
         }
     }
 
@@ -119,8 +187,7 @@ impl Progress {
                 if let Some(rest) =
                     uncommitted.as_mut().filter(|it| it.first <= offsets.last_record())
                 {
-                    rest.input_from.take_if(|_| rest.last_input <= offsets.last_record());
-                    rest.advance(*position);
+                    rest.settle(offsets, *position);
                 }
             }
             false
@@ -141,13 +208,28 @@ impl Progress {
         self.including(partition).any(|it| it.is_at(stage))
     }
 
+    /// The partition's offset in a commit whose outcome is unknown.
+    pub fn committing(&self, partition: TopicPartition) -> Option<i64> {
+        let offsets = self.including(partition).filter(|it| it.is_at(Stage::Committing)).last()?;
+        offsets.positions().get(&partition).map(|(_, position)| position.offset)
+    }
+
+    /// Whether a transaction has an offset that covers some of these records.
+    pub fn has_sent_any(&self, partition: TopicPartition, uncommitted: Uncommitted) -> bool {
+        self.has_sent(partition, uncommitted.first)
+    }
+
+    fn has_sent(&self, partition: TopicPartition, record: u64) -> bool {
+        let is_sent = |it: &GroupOffsets| !it.is_at(Stage::Taken) && !it.is_at(Stage::Invalid);
+        self.including(partition).any(|it| it.last_record() >= record && is_sent(it))
+    }
+
     /// The consumer can no longer commit the records that were taken from the partition. If a
     /// transaction has their offset already, the group's coordinator accepts or fences that.
     pub fn abandon(&mut self, partition: TopicPartition, cursor: &mut Cursor) {
         let is_replay = cursor.has_only_replayed();
         let Some(Uncommitted { last, .. }) = cursor.uncommitted.take() else { return };
-        let is_sent = |it: &GroupOffsets| !it.is_at(Stage::Taken) && !it.is_at(Stage::Invalid);
-        if !self.including(partition).any(|it| it.last_record() >= last && is_sent(it)) {
+        if !self.has_sent(partition, last) {
             self.has_lost_input |= !is_replay;
             self.has_lost_replay |= is_replay;
             self.invalidate_unsent();

@@ -275,8 +275,8 @@ impl Producer<'_> {
     /// The first step of [`transact`](Self::transact): opens a transaction if the previous one has
     /// ended and the consumer has a record, and returns whether it did.
     ///
-    /// No abort returns to a replay before it: the records that were taken after a seek, or an
-    /// assignment other than [`Start::Committed`](crate::Start), and before any transaction's.
+    /// That transaction takes its input itself. So no abort returns to the records that were taken
+    /// after a seek and before any transaction's, as after [`Consumer::end_replay`].
     ///
     /// # Errors
     /// Once, the [hopeless](crate::ErrorClass::Hopeless) cause that has turned the previous commit
@@ -339,7 +339,9 @@ impl Producer<'_> {
     /// Aborts the transaction; records that are still queued end with [`Error::Aborted`].
     ///
     /// Every abort rewinds this client's consumer, if that has a group id, and each consumer whose
-    /// offsets the transaction has. Drop the records that you have taken and not committed.
+    /// offsets the transaction has. Drop the records that you have taken and not committed. Those
+    /// from before the transaction come again too, unless you have
+    /// [ended their replay](Consumer::end_replay).
     ///
     /// # Errors
     /// As [`commit_transaction`](Self::commit_transaction).
