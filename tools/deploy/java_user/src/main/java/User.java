@@ -1,9 +1,15 @@
 import com.sun.management.ThreadMXBean;
 import java.lang.management.ManagementFactory;
+import java.lang.reflect.Array;
+import java.lang.reflect.InvocationTargetException;
+import java.lang.reflect.Method;
+import java.util.Arrays;
 import java.util.HashMap;
 import java.util.List;
 import java.util.Map;
 import java.util.Objects;
+import java.util.concurrent.CompletableFuture;
+import java.util.function.BiConsumer;
 import java.util.function.Supplier;
 import millrace.Bytes;
 import millrace.Client;
@@ -30,6 +36,7 @@ public final class User {
         try (Client client = new Client(options)) {
             writeAndRead(client, client.openTopic("input", TIMEOUT_MS));
             allocateNothing(client, client.addTopic("input"));
+            shareBetweenThreads(client, client.addTopic("input"));
         }
         options.putAll(Map.of("transactional_id", "java", "standby", "true"));
         try (Client client = new Client(options)) {
@@ -60,6 +67,7 @@ public final class User {
         thrown(IndexOutOfBoundsException.class, () -> value.getLong(9_993));
         take(client, () -> client.hasReachedEnd(topic, 0) ? true : null);
         thrown(IllegalStateException.class, value::toArray);
+        client.endReplay(topic, 0);
         expect(client.assignment(), List.of(new Partition(topic, 0)));
         expect(List.of(client.lag(topic, 0), client.counter("records_read")), List.of(0L, 1L));
         expect(client.commitOffset(topic, 0, 1), event(client, Millrace.EVENT_OFFSETS_COMMITTED).commitId());
@@ -82,6 +90,53 @@ public final class User {
             if (threads.getCurrentThreadAllocatedBytes() == before) return;
         }
         throw new AssertionError("every round has allocated");
+    }
+
+    private static void shareBetweenThreads(Client client, int topic) {
+        WritableBytes space = client.sendInPlace(topic, 0, null, 8, 1);
+        CompletableFuture.runAsync(() -> client.sendInPlace(topic, 0, null, 8, 2).putLong(0, 2)).join();
+        thrown(IllegalStateException.class, () -> space.putLong(0, 1));
+
+        Delivery delivery = take(client, client::nextDelivery);
+        expect(CompletableFuture.supplyAsync(() -> take(client, client::nextDelivery).token()).join(), 2L);
+        expect(delivery.token(), 1L);
+
+        ConsumerRecord record = take(client, client::nextRecord);
+        Bytes value = record.value();
+        expect(CompletableFuture.supplyAsync(() -> take(client, client::nextRecord).value().getLong(0)).join(), 2L);
+        thrown(IllegalStateException.class, () -> value.getLong(0));
+
+        // The client iterates over these options, which keeps this thread inside it.
+        Map<String, String> options = new HashMap<>() {
+            private static final long serialVersionUID = 1;
+
+            @Override
+            public void forEach(BiConsumer<? super String, ? super String> action) {
+                for (Object shared : List.of(client, record, value, space)) {
+                    CompletableFuture.runAsync(() -> expectEveryMethodInUse(shared)).join();
+                }
+            }
+        };
+        expect(thrown(MillraceException.class, () -> client.setLogin(options)).status(), Millrace.ERROR_INVALID);
+        client.poll();
+    }
+
+    private static void expectEveryMethodInUse(Object shared) {
+        for (Method method : shared.getClass().getMethods()) {
+            if (method.getDeclaringClass() == Object.class || method.getName().equals("length")) continue;
+            Object[] zeros = Arrays.stream(method.getParameterTypes())
+                    .map(type -> Array.get(Array.newInstance(type, 1), 0))
+                    .toArray();
+            try {
+                method.invoke(shared, zeros);
+                throw new AssertionError(method + " has returned");
+            } catch (InvocationTargetException failure) {
+                String message = failure.getCause().getMessage();
+                expect(method + ": " + message, method + ": another thread is using this client");
+            } catch (IllegalAccessException failure) {
+                throw new AssertionError(failure);
+            }
+        }
     }
 
     private static void takeOver(Client client, int input, int output) {

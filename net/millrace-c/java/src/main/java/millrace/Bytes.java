@@ -9,7 +9,7 @@ import java.util.Objects;
 
 /** Bytes that the client lends. Each access checks their bounds and lifetime. Numbers have the host's byte order. */
 public sealed class Bytes permits WritableBytes {
-    private final Loan loan;
+    final Loan loan;
     private long address;
     private int length;
 
@@ -24,8 +24,8 @@ public sealed class Bytes permits WritableBytes {
         return start == 0 ? null : this;
     }
 
-    final long at(int index, int count) {
-        return loan.check(address) + Objects.checkFromIndexSize(index, count, length);
+    final long at(Loan entered, int index, int count) {
+        return entered.check(address) + Objects.checkFromIndexSize(index, count, length);
     }
 
     public int length() {
@@ -33,23 +33,33 @@ public sealed class Bytes permits WritableBytes {
     }
 
     public byte getByte(int index) {
-        return Native.MEMORY.get(JAVA_BYTE, at(index, 1));
+        try (Loan it = loan.enter()) {
+            return Native.MEMORY.get(JAVA_BYTE, at(it, index, 1));
+        }
     }
 
     public int getInt(int index) {
-        return Native.MEMORY.get(JAVA_INT_UNALIGNED, at(index, 4));
+        try (Loan it = loan.enter()) {
+            return Native.MEMORY.get(JAVA_INT_UNALIGNED, at(it, index, 4));
+        }
     }
 
     public long getLong(int index) {
-        return Native.MEMORY.get(JAVA_LONG_UNALIGNED, at(index, 8));
+        try (Loan it = loan.enter()) {
+            return Native.MEMORY.get(JAVA_LONG_UNALIGNED, at(it, index, 8));
+        }
     }
 
     public void get(int index, byte[] target, int offset, int count) {
-        MemorySegment.copy(Native.MEMORY, JAVA_BYTE, at(index, count), target, offset, count);
+        try (Loan it = loan.enter()) {
+            MemorySegment.copy(Native.MEMORY, JAVA_BYTE, at(it, index, count), target, offset, count);
+        }
     }
 
     public void get(int index, MemorySegment target, long offset, int count) {
-        MemorySegment.copy(Native.MEMORY, at(index, count), target, offset, count);
+        try (Loan it = loan.enter()) {
+            MemorySegment.copy(Native.MEMORY, at(it, index, count), target, offset, count);
+        }
     }
 
     /** Allocates a copy. */

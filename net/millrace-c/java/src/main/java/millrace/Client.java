@@ -15,6 +15,9 @@ import java.util.function.LongConsumer;
 /**
  * A producer and a consumer, for one platform thread at a time. Each method is the function of the same name in
  * millrace.h, which describes it, and throws a {@link MillraceException} for a negative status.
+ *
+ * <p>While one thread is inside a method of the client or of the bytes that it has lent, those methods throw
+ * ERROR_WRONG_STATE on every other thread, and change nothing.
  */
 public final class Client implements AutoCloseable {
     private static final Header[] NO_HEADERS = {};
@@ -22,120 +25,150 @@ public final class Client implements AutoCloseable {
     private final MemorySegment results = Arena.ofAuto().allocate(JAVA_LONG, 2);
     private final long out = results.address();
     private final Scratch scratch = new Scratch();
-    private final ConsumerRecord record = new ConsumerRecord();
-    private final Delivery delivery = new Delivery();
-    private final Loan spaceLoan = new Loan();
-    private final WritableBytes space = new WritableBytes(spaceLoan);
-    private long handle;
+    private final Handle handle = new Handle();
+    private final Reused<ConsumerRecord> record = new Reused<>(() -> new ConsumerRecord(new Loan(handle)));
+    private final Reused<WritableBytes> space = new Reused<>(() -> new WritableBytes(new Loan(handle)));
+    private final Reused<Delivery> delivery = new Reused<>(Delivery::new);
 
     /** Takes the options of millrace_options_set. */
     public Client(Map<String, String> options) {
-        withOptions(options, it -> call(Native.CLIENT_NEW, it, out));
-        handle = Native.longAt(out);
+        try (Handle it = enter()) {
+            withOptions(options, settings -> call(Native.CLIENT_NEW, settings, out));
+            it.replace(Native.longAt(out));
+        }
     }
 
     /** Closes the sockets at once. For an orderly end, unsubscribe and flush first. */
     @Override
     public void close() {
-        if (handle != 0) call(Native.CLIENT_FREE, handle());
-        handle = 0;
+        try (Handle it = enter()) {
+            call(Native.CLIENT_FREE, it.replace(0));
+        }
     }
 
     public void setLogin(Map<String, String> options) {
-        withOptions(options, it -> call(Native.SET_LOGIN, handle(), it));
+        try (Handle it = enter()) {
+            withOptions(options, login -> call(Native.SET_LOGIN, it.address(), login));
+        }
     }
 
     public int addTopic(String name) {
-        try (Arena names = Arena.ofConfined()) {
-            call(Native.ADD_TOPIC, handle(), Native.text(names, name), out);
+        try (Handle it = enter(); Arena names = Arena.ofConfined()) {
+            call(Native.ADD_TOPIC, it.address(), Native.text(names, name), out);
+            return Native.intAt(out);
         }
-        return Native.intAt(out);
     }
 
     public int openTopic(String name, int timeoutMs) {
-        try (Arena names = Arena.ofConfined()) {
-            call(Native.OPEN_TOPIC, handle(), Native.text(names, name), timeoutMs, out);
+        try (Handle it = enter(); Arena names = Arena.ofConfined()) {
+            call(Native.OPEN_TOPIC, it.address(), Native.text(names, name), timeoutMs, out);
+            return Native.intAt(out);
         }
-        return Native.intAt(out);
     }
 
     public long counter(String name) {
-        try (Arena names = Arena.ofConfined()) {
-            call(Native.COUNTER, handle(), Native.text(names, name), out);
+        try (Handle it = enter(); Arena names = Arena.ofConfined()) {
+            call(Native.COUNTER, it.address(), Native.text(names, name), out);
+            return Native.longAt(out);
         }
-        return Native.longAt(out);
     }
 
     public String topicName(int topic) {
-        call(Native.TOPIC_NAME, handleKeepingRecord(), topic, out);
-        return Native.text(Native.longAt(out));
+        try (Handle it = enterKeepingRecord()) {
+            call(Native.TOPIC_NAME, it.address(), topic, out);
+            return Native.text(Native.longAt(out));
+        }
     }
 
     public int partitionCount(int topic) {
-        call(Native.PARTITION_COUNT, handle(), topic, out);
-        return Native.intAt(out);
+        try (Handle it = enter()) {
+            call(Native.PARTITION_COUNT, it.address(), topic, out);
+            return Native.intAt(out);
+        }
     }
 
     /** Returns -1 if it is not known. */
     public int leader(int topic, int partition) {
-        call(Native.LEADER, handle(), topic, partition, out);
-        return Native.intAt(out);
+        try (Handle it = enter()) {
+            call(Native.LEADER, it.address(), topic, partition, out);
+            return Native.intAt(out);
+        }
     }
 
     public int transports() {
-        call(Native.TRANSPORTS, handle(), out);
-        return Native.intAt(out);
+        try (Handle it = enter()) {
+            call(Native.TRANSPORTS, it.address(), out);
+            return Native.intAt(out);
+        }
     }
 
     public void poll() {
-        call(Native.POLL, handle());
+        try (Handle it = enter()) {
+            call(Native.POLL, it.address());
+        }
     }
 
     /** This is millrace_wait. */
     public void await(int timeoutMs) {
-        call(Native.WAIT, handle(), timeoutMs);
+        try (Handle it = enter()) {
+            call(Native.WAIT, it.address(), timeoutMs);
+        }
     }
 
     public void waitUntilReady(int timeoutMs) {
-        call(Native.WAIT_UNTIL_READY, handle(), timeoutMs);
+        try (Handle it = enter()) {
+            call(Native.WAIT_UNTIL_READY, it.address(), timeoutMs);
+        }
     }
 
     public void flush(int timeoutMs) {
-        call(Native.FLUSH, handle(), timeoutMs);
+        try (Handle it = enter()) {
+            call(Native.FLUSH, it.address(), timeoutMs);
+        }
     }
 
     public int descriptor() {
-        call(Native.DESCRIPTOR, handle(), out);
-        return Native.intAt(out);
+        try (Handle it = enter()) {
+            call(Native.DESCRIPTOR, it.address(), out);
+            return Native.intAt(out);
+        }
     }
 
     public int prepareWait() {
-        call(Native.PREPARE_WAIT, handle(), out);
-        return Native.intAt(out);
+        try (Handle it = enter()) {
+            call(Native.PREPARE_WAIT, it.address(), out);
+            return Native.intAt(out);
+        }
     }
 
     public Waker newWaker() {
-        call(Native.WAKER_NEW, handle(), out);
-        return new Waker(Native.longAt(out));
+        try (Handle it = enter()) {
+            call(Native.WAKER_NEW, it.address(), out);
+            return new Waker(Native.longAt(out));
+        }
     }
 
     /** Returns null if there is none. */
     public Event nextEvent() {
-        return call(Native.NEXT_EVENT, handle(), out) ? Event.at(Native.longAt(out)) : null;
+        try (Handle it = enter()) {
+            return call(Native.NEXT_EVENT, it.address(), out) ? Event.at(Native.longAt(out)) : null;
+        }
     }
 
     /** The key and the value may be null. */
     public void send(int topic, int partition, byte[] key, byte[] value, long token) {
-        scratch.begin(key, value, NO_HEADERS);
-        send(Native.SEND, topic, partition, key, scratch.add(value), length(value), token);
+        try (Handle it = enterKeepingRecord()) {
+            scratch.begin(key, value, NO_HEADERS);
+            send(Native.SEND, it, topic, partition, key, scratch.add(value), length(value), token);
+        }
     }
 
     public void sendWith(
             int topic, int partition, byte[] key, byte[] value, long token, Header[] headers, long timestampMs) {
-        long copies = scratch.begin(key, value, headers);
-        try {
+        try (Handle it = enterKeepingRecord()) {
+            long copies = scratch.begin(key, value, headers);
             Native.check((long) Native.SEND_WITH.invokeExact(
-                    handleKeepingRecord(), (long) topic, (long) partition, scratch.add(key), length(key),
+                    it.address(), (long) topic, (long) partition, scratch.add(key), length(key),
                     scratch.add(value), length(value), token, copies, (long) headers.length, timestampMs));
         } catch (Throwable error) {
             throw Native.unchecked(error);
@@ -143,143 +176,217 @@ public final class Client implements AutoCloseable {
     }
 
     public WritableBytes sendInPlace(int topic, int partition, byte[] key, int valueLength, long token) {
-        scratch.begin(key, null, NO_HEADERS);
-        send(Native.SEND_IN_PLACE, topic, partition, key, out, valueLength, token);
-        space.wrap(Native.longAt(out), valueLength);
-        spaceLoan.isValid = true;
-        return space;
+        try (Handle it = enterKeepingRecord()) {
+            scratch.begin(key, null, NO_HEADERS);
+            send(Native.SEND_IN_PLACE, it, topic, partition, key, out, valueLength, token);
+            WritableBytes value = space.forThisThread();
+            value.wrap(Native.longAt(out), valueLength);
+            value.loan.isValid = true;
+            return value;
+        }
     }
 
     /** Returns null if there is none. */
     public Delivery nextDelivery() {
-        return call(Native.NEXT_DELIVERY, handle(), out) ? delivery.read(Native.longAt(out)) : null;
+        try (Handle it = enter()) {
+            if (!call(Native.NEXT_DELIVERY, it.address(), out)) return null;
+            return delivery.forThisThread().read(Native.longAt(out));
+        }
     }
 
     public void warmUp(int topic) {
-        call(Native.WARM_UP, handle(), topic);
+        try (Handle it = enter()) {
+            call(Native.WARM_UP, it.address(), topic);
+        }
     }
 
     public void resumeSending(int topic, int partition) {
-        call(Native.RESUME_SENDING, handle(), topic, partition);
+        try (Handle it = enter()) {
+            call(Native.RESUME_SENDING, it.address(), topic, partition);
+        }
     }
 
     public void expectOffset(int topic, int partition, long offset) {
-        call(Native.EXPECT_OFFSET, handle(), topic, partition, offset);
+        try (Handle it = enter()) {
+            call(Native.EXPECT_OFFSET, it.address(), topic, partition, offset);
+        }
     }
 
     /** Returns null if there is none. */
     public ConsumerRecord nextRecord() {
-        return call(Native.NEXT_RECORD, handle(), out) ? record.lend(Native.longAt(out)) : null;
+        try (Handle it = enter()) {
+            if (!call(Native.NEXT_RECORD, it.address(), out)) return null;
+            return record.forThisThread().lend(Native.longAt(out));
+        }
     }
 
     public void assign(int topic, int partition, long offset) {
-        call(Native.ASSIGN, handle(), topic, partition, offset);
+        try (Handle it = enter()) {
+            call(Native.ASSIGN, it.address(), topic, partition, offset);
+        }
     }
 
     public void unassign(int topic, int partition) {
-        call(Native.UNASSIGN, handle(), topic, partition);
+        try (Handle it = enter()) {
+            call(Native.UNASSIGN, it.address(), topic, partition);
+        }
     }
 
     public void subscribe(int... topics) {
-        try (Arena arena = Arena.ofConfined()) {
-            call(Native.SUBSCRIBE, handle(), arena.allocateFrom(JAVA_INT, topics).address(), topics.length);
+        try (Handle it = enter(); Arena arena = Arena.ofConfined()) {
+            call(Native.SUBSCRIBE, it.address(), arena.allocateFrom(JAVA_INT, topics).address(), topics.length);
         }
     }
 
     public void unsubscribe() {
-        call(Native.UNSUBSCRIBE, handle());
+        try (Handle it = enter()) {
+            call(Native.UNSUBSCRIBE, it.address());
+        }
     }
 
     public List<Partition> assignment() {
-        call(Native.ASSIGNMENT, handle(), out, out + Long.BYTES);
-        return Partition.listAt(Native.longAt(out), Native.longAt(out + Long.BYTES));
+        try (Handle it = enter()) {
+            call(Native.ASSIGNMENT, it.address(), out, out + Long.BYTES);
+            return Partition.listAt(Native.longAt(out), Native.longAt(out + Long.BYTES));
+        }
     }
 
     public void seek(int topic, int partition, long offset) {
-        call(Native.SEEK, handle(), topic, partition, offset);
+        try (Handle it = enter()) {
+            call(Native.SEEK, it.address(), topic, partition, offset);
+        }
     }
 
     public void seekToTime(int topic, int partition, long timestampMs) {
-        call(Native.SEEK_TO_TIME, handle(), topic, partition, timestampMs);
+        try (Handle it = enter()) {
+            call(Native.SEEK_TO_TIME, it.address(), topic, partition, timestampMs);
+        }
+    }
+
+    public void endReplay(int topic, int partition) {
+        try (Handle it = enter()) {
+            call(Native.END_REPLAY, it.address(), topic, partition);
+        }
     }
 
     public void pause(int topic, int partition) {
-        call(Native.PAUSE, handle(), topic, partition);
+        try (Handle it = enter()) {
+            call(Native.PAUSE, it.address(), topic, partition);
+        }
     }
 
     public void resume(int topic, int partition) {
-        call(Native.RESUME, handle(), topic, partition);
+        try (Handle it = enter()) {
+            call(Native.RESUME, it.address(), topic, partition);
+        }
     }
 
     /** Returns -1 if it is not known. */
     public long position(int topic, int partition) {
-        call(Native.POSITION, handle(), topic, partition, out);
-        return Native.longAt(out);
+        try (Handle it = enter()) {
+            call(Native.POSITION, it.address(), topic, partition, out);
+            return Native.longAt(out);
+        }
     }
 
     /** Returns -1 if it is not known. */
     public long highWatermark(int topic, int partition) {
-        call(Native.HIGH_WATERMARK, handle(), topic, partition, out);
-        return Native.longAt(out);
+        try (Handle it = enter()) {
+            call(Native.HIGH_WATERMARK, it.address(), topic, partition, out);
+            return Native.longAt(out);
+        }
     }
 
     /** Returns -1 if it is not known. */
     public long lag(int topic, int partition) {
-        call(Native.LAG, handle(), topic, partition, out);
-        return Native.longAt(out);
+        try (Handle it = enter()) {
+            call(Native.LAG, it.address(), topic, partition, out);
+            return Native.longAt(out);
+        }
     }
 
     public void requestEnd(int topic, int partition) {
-        call(Native.REQUEST_END, handle(), topic, partition);
+        try (Handle it = enter()) {
+            call(Native.REQUEST_END, it.address(), topic, partition);
+        }
     }
 
     public boolean hasReachedEnd(int topic, int partition) {
-        return call(Native.HAS_REACHED_END, handle(), topic, partition);
+        try (Handle it = enter()) {
+            return call(Native.HAS_REACHED_END, it.address(), topic, partition);
+        }
     }
 
     public long commit() {
-        call(Native.COMMIT, handle(), out);
-        return Native.longAt(out);
+        try (Handle it = enter()) {
+            call(Native.COMMIT, it.address(), out);
+            return Native.longAt(out);
+        }
     }
 
     public long commitOffset(int topic, int partition, long offset) {
-        Native.check(Native.invoke(Native.COMMIT_OFFSET, handle(), topic, partition, offset, out));
-        return Native.longAt(out);
+        try (Handle it = enter()) {
+            Native.check(Native.invoke(Native.COMMIT_OFFSET, it.address(), topic, partition, offset, out));
+            return Native.longAt(out);
+        }
     }
 
     /** Returns null if there is none. */
     public ConsumerRecord transactNext() {
-        return call(Native.TRANSACT_NEXT, handle(), out) ? record.lend(Native.longAt(out)) : null;
+        try (Handle it = enter()) {
+            if (!call(Native.TRANSACT_NEXT, it.address(), out)) return null;
+            return record.forThisThread().lend(Native.longAt(out));
+        }
     }
 
     public void transactCommit() {
-        call(Native.TRANSACT_COMMIT, handle());
+        try (Handle it = enter()) {
+            call(Native.TRANSACT_COMMIT, it.address());
+        }
     }
 
     public void beginTransaction() {
-        call(Native.BEGIN_TRANSACTION, handleKeepingRecord());
+        try (Handle it = enterKeepingRecord()) {
+            call(Native.BEGIN_TRANSACTION, it.address());
+        }
     }
 
     public void sendOffsets(Client consumer) {
-        call(Native.SEND_OFFSETS, handle(), consumer.handle());
+        try (Handle it = enter()) {
+            if (consumer == this) {
+                call(Native.SEND_OFFSETS, it.address(), it.address());
+                return;
+            }
+            try (Handle other = consumer.enter()) {
+                call(Native.SEND_OFFSETS, it.address(), other.address());
+            }
+        }
     }
 
     public void commitTransaction() {
-        call(Native.COMMIT_TRANSACTION, handle());
+        try (Handle it = enter()) {
+            call(Native.COMMIT_TRANSACTION, it.address());
+        }
     }
 
     public void abortTransaction() {
-        call(Native.ABORT_TRANSACTION, handle());
+        try (Handle it = enter()) {
+            call(Native.ABORT_TRANSACTION, it.address());
+        }
     }
 
     public void takeOver() {
-        call(Native.TAKE_OVER, handle());
+        try (Handle it = enter()) {
+            call(Native.TAKE_OVER, it.address());
+        }
     }
 
-    private void send(MethodHandle function, long topic, long partition, byte[] key, long value, long size, long token) {
+    private void send(
+            MethodHandle function, Handle it, long topic, long partition,
+            byte[] key, long value, long size, long token) {
         try {
             Native.check((long) function.invokeExact(
-                    handleKeepingRecord(), topic, partition, scratch.add(key), length(key), value, size, token));
+                    it.address(), topic, partition, scratch.add(key), length(key), value, size, token));
         } catch (Throwable error) {
             throw Native.unchecked(error);
         }
@@ -297,14 +404,15 @@ public final class Client implements AutoCloseable {
         }
     }
 
-    private long handle() {
-        record.takeBack();
-        return handleKeepingRecord();
+    private Handle enter() {
+        enterKeepingRecord();
+        record.latest().takeBack();
+        return handle;
     }
 
-    private long handleKeepingRecord() {
-        if (handle == 0) throw new IllegalStateException("the client is closed");
-        spaceLoan.isValid = false;
+    private Handle enterKeepingRecord() {
+        handle.enter();
+        space.latest().loan.isValid = false;
         return handle;
     }
 }

@@ -7,21 +7,28 @@ import java.util.Objects;
  * begin a transaction and look up a topic's name. The client reuses this object and its {@link Bytes}.
  */
 public final class ConsumerRecord {
-    private final Loan loan = new Loan();
-    private final Bytes key = new Bytes(loan);
-    private final Bytes value = new Bytes(loan);
-    private final Bytes headerKey = new Bytes(loan);
-    private final Bytes headerValue = new Bytes(loan);
+    private final Loan loan;
+    private final Bytes key;
+    private final Bytes value;
+    private final Bytes headerKey;
+    private final Bytes headerValue;
     private long address;
 
-    ConsumerRecord() {}
+    ConsumerRecord(Loan loan) {
+        this.loan = loan;
+        key = new Bytes(loan);
+        value = new Bytes(loan);
+        headerKey = new Bytes(loan);
+        headerValue = new Bytes(loan);
+    }
 
+    /** The caller has entered the client. */
     ConsumerRecord lend(long record) {
         address = record;
         loan.isValid = true;
         // A view that the caller has kept must not point into an earlier record.
-        key();
-        value();
+        view(key, loan, Layout.RECORD_KEY, Layout.RECORD_KEY_LEN);
+        view(value, loan, Layout.RECORD_VALUE, Layout.RECORD_VALUE_LEN);
         headerKey.wrap(0, 0);
         headerValue.wrap(0, 0);
         return this;
@@ -32,51 +39,73 @@ public final class ConsumerRecord {
     }
 
     public int topic() {
-        return Native.intAt(loan.check(address) + Layout.RECORD_PARTITION + Layout.PARTITION_TOPIC);
+        try (Loan it = loan.enter()) {
+            return Native.intAt(it.check(address) + Layout.RECORD_PARTITION + Layout.PARTITION_TOPIC);
+        }
     }
 
     public int partition() {
-        return Native.intAt(loan.check(address) + Layout.RECORD_PARTITION + Layout.PARTITION_PARTITION);
+        try (Loan it = loan.enter()) {
+            return Native.intAt(it.check(address) + Layout.RECORD_PARTITION + Layout.PARTITION_PARTITION);
+        }
     }
 
     public long offset() {
-        return field(Layout.RECORD_OFFSET);
+        try (Loan it = loan.enter()) {
+            return field(it, Layout.RECORD_OFFSET);
+        }
     }
 
     public long timestampMs() {
-        return field(Layout.RECORD_TIMESTAMP_MS);
+        try (Loan it = loan.enter()) {
+            return field(it, Layout.RECORD_TIMESTAMP_MS);
+        }
     }
 
     /** The key, or null. */
     public Bytes key() {
-        return key.wrap(field(Layout.RECORD_KEY), field(Layout.RECORD_KEY_LEN));
+        try (Loan it = loan.enter()) {
+            return view(key, it, Layout.RECORD_KEY, Layout.RECORD_KEY_LEN);
+        }
     }
 
     /** The value, or null. */
     public Bytes value() {
-        return value.wrap(field(Layout.RECORD_VALUE), field(Layout.RECORD_VALUE_LEN));
+        try (Loan it = loan.enter()) {
+            return view(value, it, Layout.RECORD_VALUE, Layout.RECORD_VALUE_LEN);
+        }
     }
 
     public int headerCount() {
-        return (int) field(Layout.RECORD_HEADER_COUNT);
+        try (Loan it = loan.enter()) {
+            return (int) field(it, Layout.RECORD_HEADER_COUNT);
+        }
     }
 
     /** All headers share one view of their keys. */
     public Bytes headerKey(int index) {
-        return headerKey.wrap(header(index, Layout.HEADER_KEY), header(index, Layout.HEADER_KEY_LEN));
+        try (Loan it = loan.enter()) {
+            return headerKey.wrap(header(it, index, Layout.HEADER_KEY), header(it, index, Layout.HEADER_KEY_LEN));
+        }
     }
 
     /** The value, or null. All headers share one view of their values. */
     public Bytes headerValue(int index) {
-        return headerValue.wrap(header(index, Layout.HEADER_VALUE), header(index, Layout.HEADER_VALUE_LEN));
+        try (Loan it = loan.enter()) {
+            return headerValue.wrap(header(it, index, Layout.HEADER_VALUE), header(it, index, Layout.HEADER_VALUE_LEN));
+        }
     }
 
-    private long header(int index, long offset) {
-        Objects.checkIndex(index, headerCount());
-        return Native.longAt(field(Layout.RECORD_HEADERS) + index * Layout.HEADER + offset);
+    private Bytes view(Bytes bytes, Loan entered, long startOffset, long lengthOffset) {
+        return bytes.wrap(field(entered, startOffset), field(entered, lengthOffset));
     }
 
-    private long field(long offset) {
-        return Native.longAt(loan.check(address) + offset);
+    private long header(Loan entered, int index, long offset) {
+        Objects.checkIndex(index, field(entered, Layout.RECORD_HEADER_COUNT));
+        return Native.longAt(field(entered, Layout.RECORD_HEADERS) + index * Layout.HEADER + offset);
+    }
+
+    private long field(Loan entered, long offset) {
+        return Native.longAt(entered.check(address) + offset);
     }
 }

@@ -19,6 +19,20 @@ public final class MillraceException extends RuntimeException {
         endOffset = Native.longAt(error + Layout.ERROR_END_OFFSET);
     }
 
+    private MillraceException() {
+        super("another thread is using this client");
+        status = Millrace.ERROR_WRONG_STATE;
+        errorClass = Millrace.HOPELESS;
+        brokerCode = 0;
+        partition = new Partition(0, -1);
+        endOffset = -1;
+    }
+
+    /** The same error as the library's for a second thread. */
+    static MillraceException inUse() {
+        return new MillraceException();
+    }
+
     static MillraceException at(long error) {
         return error == 0 ? null : new MillraceException(error);
     }

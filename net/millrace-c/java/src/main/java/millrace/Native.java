@@ -43,6 +43,7 @@ final class Native {
     static final MethodHandle ASSIGNMENT = bind("assignment", "lll:i");
     static final MethodHandle SEEK = bind("seek", "liil:i");
     static final MethodHandle SEEK_TO_TIME = bind("seek_to_time", "liil:i");
+    static final MethodHandle END_REPLAY = bind("end_replay", "lii:i");
     static final MethodHandle PAUSE = bind("pause", "lii:i");
     static final MethodHandle RESUME = bind("resume", "lii:i");
     static final MethodHandle POSITION = bind("position", "liil:i");

@@ -13,26 +13,49 @@ public final class WritableBytes extends Bytes {
     }
 
     public void putByte(int index, byte value) {
-        Native.MEMORY.set(JAVA_BYTE, at(index, 1), value);
+        try (Loan it = loan.enter()) {
+            Native.MEMORY.set(JAVA_BYTE, at(it, index, 1), value);
+        }
     }
 
     public void putInt(int index, int value) {
-        Native.MEMORY.set(JAVA_INT_UNALIGNED, at(index, 4), value);
+        try (Loan it = loan.enter()) {
+            Native.MEMORY.set(JAVA_INT_UNALIGNED, at(it, index, 4), value);
+        }
     }
 
     public void putLong(int index, long value) {
-        Native.MEMORY.set(JAVA_LONG_UNALIGNED, at(index, 8), value);
+        try (Loan it = loan.enter()) {
+            Native.MEMORY.set(JAVA_LONG_UNALIGNED, at(it, index, 8), value);
+        }
     }
 
     public void put(int index, byte[] source, int offset, int count) {
-        MemorySegment.copy(source, offset, Native.MEMORY, JAVA_BYTE, at(index, count), count);
+        try (Loan it = loan.enter()) {
+            MemorySegment.copy(source, offset, Native.MEMORY, JAVA_BYTE, at(it, index, count), count);
+        }
     }
 
     public void put(int index, MemorySegment source, long offset, int count) {
-        MemorySegment.copy(source, offset, Native.MEMORY, at(index, count), count);
+        try (Loan it = loan.enter()) {
+            MemorySegment.copy(source, offset, Native.MEMORY, at(it, index, count), count);
+        }
     }
 
     public void put(int index, Bytes source) {
-        put(index, Native.MEMORY, source.at(0, source.length()), source.length());
+        try (Loan it = loan.enter()) {
+            if (it.hasClientOf(source.loan)) {
+                copy(source, source.loan, at(it, index, source.length()));
+                return;
+            }
+            try (Loan other = source.loan.enter()) {
+                copy(source, other, at(it, index, source.length()));
+            }
+        }
+    }
+
+    private static void copy(Bytes source, Loan entered, long target) {
+        int count = source.length();
+        MemorySegment.copy(Native.MEMORY, source.at(entered, 0, count), Native.MEMORY, target, count);
     }
 }
