@@ -6,8 +6,9 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import sequencer
+from c_abi import RELEASES
 from c_client import BOOTSTRAP, NODES, Gateway, millrace, start_cluster
-from host import SMALL_JVM, WORK, expect, expect_failure, expect_mention, run, sh, spawn, stop
+from host import REPOSITORY, SMALL_JVM, WORK, expect, expect_failure, expect_mention, run, sh, spawn, stop
 from reader import install_millrace
 
 PREFIX = WORK / "prefix"
@@ -48,6 +49,19 @@ def compare_java_with_the_header() -> None:
     run("cc", "-fsyntax-only", "-xc", "-", stdin=header + "".join(f'_Static_assert({it}, "{it}");' for it in facts))
 
 
+def create_topics(*topics: str) -> None:
+    for topic in topics:
+        millrace("topic", "create", topic, "--partitions", "1", "--config", "millrace.conditional.append=allowed")
+
+
+def run_released_test(release: str, jar: str) -> None:
+    """The test gets topics, a group and a transactional id of its own."""
+    source = run("git", "-C", REPOSITORY, "show", f"{RELEASES[release]}:tools/deploy/java_user/src/main/java/User.java")
+    Path("User.java").write_text(re.sub(r'"(input|output|java)"', rf'"\1-{release}"', source))
+    create_topics(f"input-{release}", f"output-{release}")
+    run(*JAVA, "-cp", jar, "User.java", BOOTSTRAP)
+
+
 def checks() -> Iterator[str]:
     os.environ["PATH"] = f"{os.environ['JAVA_HOME']}/bin:{install_millrace()}"
     os.environ.update(HOME=str(WORK), LD_LIBRARY_PATH=f"{PREFIX}/lib", PKG_CONFIG_PATH=f"{PREFIX}/lib/pkgconfig")
@@ -62,12 +76,16 @@ def checks() -> Iterator[str]:
     yield "CMake checks the version, and links both libraries"
 
     nodes = start_cluster()
-    for topic in ("input", "output", "orders", "fills"):
-        millrace("topic", "create", topic, "--partitions", "1", "--config", "millrace.conditional.append=allowed")
+    create_topics("input", "output", "orders", "fills")
     jar = (WORK / "classpath").read_text()
     version = run(*JAVA, "-cp", f"{jar}:java_user/target/classes", "User", BOOTSTRAP).strip()
     expect(Path(jar).name, f"millrace-client-{version}.jar")
     yield "a Maven project uses the artifact, which allocates nothing per record"
+
+    # Release 0.4 has no Java artifact.
+    for release in sorted(RELEASES.keys() - {"0.4"}):
+        run_released_test(release, jar)
+        yield f"the Java test of {release} passes on the new artifact"
 
     matcher = spawn("matcher", ["build/with-static", f"bootstrap={BOOTSTRAP}"])
     gateway = Gateway(f"{' '.join(JAVA)} {SHARE}/examples/Gateway.java bootstrap={BOOTSTRAP}")
