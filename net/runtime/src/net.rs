@@ -3,7 +3,7 @@
 //! Reading and writing try the socket at once and wait for readiness only when it would block, so
 //! a request on a ready connection costs one `recv` and one `sendmsg`.
 
-use std::io;
+use std::io::{self, IoSlice, Write};
 use std::net::SocketAddr;
 
 use bytes::{BufMut, Bytes, BytesMut};
@@ -193,6 +193,20 @@ impl TcpStream {
         self.0.write_all(bufs).await
     }
 
+    /// Writes bytes that stay in the buffers of their owner, such as the records of a TLS library.
+    ///
+    /// `source` writes once to the writer that it is given and returns the result, or 0 if nothing
+    /// is left. After `WouldBlock` it is called again when the socket has room. If the future is
+    /// dropped or fails, `source` holds the unsent bytes. Panics if the connection shares memory.
+    pub async fn write_from(
+        &self,
+        mut source: impl FnMut(&mut dyn Write) -> io::Result<usize>,
+    ) -> io::Result<()> {
+        assert!(!self.shares_memory(), "cannot bypass the shared memory of a connection");
+        while self.0.write_once(&mut source).await? > 0 {}
+        Ok(())
+    }
+
     /// Whether a request on a Unix socket, without its length, offers shared memory that this
     /// build can accept. glommio and the simulation cannot.
     pub fn is_memory_offer(&self, _frame: &[u8]) -> bool {
@@ -241,6 +255,23 @@ impl TcpStream {
     /// Puts a detached connection on this shard.
     pub fn attach(detached: DetachedStream) -> TcpStream {
         TcpStream(world::net::TcpStream::attach(detached.0))
+    }
+}
+
+/// The writer of [`TcpStream::write_from`]: a function that sends without waiting.
+pub(crate) struct SocketWriter<F>(pub F);
+
+impl<F: FnMut(&[IoSlice<'_>]) -> io::Result<usize>> Write for SocketWriter<F> {
+    fn write(&mut self, buf: &[u8]) -> io::Result<usize> {
+        self.write_vectored(&[IoSlice::new(buf)])
+    }
+
+    fn write_vectored(&mut self, bufs: &[IoSlice<'_>]) -> io::Result<usize> {
+        (self.0)(bufs)
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
     }
 }
 

@@ -6,7 +6,7 @@
 
 use std::cell::RefCell;
 use std::future::poll_fn;
-use std::io;
+use std::io::{self, IoSlice, Write};
 use std::net::SocketAddr;
 use std::os::fd::{AsRawFd, FromRawFd, IntoRawFd, RawFd};
 use std::pin::Pin;
@@ -18,6 +18,7 @@ use futures_lite::{AsyncRead, AsyncWrite};
 use super::socket::cvt;
 pub use super::socket::{TcpListener, resolve};
 use super::syscalls::advance;
+use crate::net::SocketWriter;
 
 pub struct TcpStream {
     /// Borrowed only within one poll.
@@ -88,6 +89,35 @@ impl TcpStream {
             }
         }
         Ok(())
+    }
+
+    pub async fn write_once(
+        &self,
+        source: &mut impl FnMut(&mut dyn Write) -> io::Result<usize>,
+    ) -> io::Result<usize> {
+        poll_fn(|cx| {
+            let send = |bufs: &[IoSlice<'_>]| match self.poll_send_vectored(cx, bufs) {
+                Poll::Ready(sent) => sent,
+                Poll::Pending => Err(io::ErrorKind::WouldBlock.into()),
+            };
+            match source(&mut SocketWriter(send)) {
+                Err(e) if e.kind() == io::ErrorKind::WouldBlock => Poll::Pending,
+                sent => Poll::Ready(sent),
+            }
+        })
+        .await
+    }
+
+    /// Sends from all of `bufs`, or from the first after a wait for room.
+    fn poll_send_vectored(
+        &self,
+        cx: &mut std::task::Context<'_>,
+        bufs: &[IoSlice<'_>],
+    ) -> Poll<io::Result<usize>> {
+        match self.send(bufs) {
+            Err(e) if e.kind() == io::ErrorKind::WouldBlock => self.poll_send(cx, &bufs[0]),
+            sent => Poll::Ready(sent),
+        }
     }
 
     /// Sends from one buffer, waiting for room.

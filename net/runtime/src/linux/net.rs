@@ -5,7 +5,7 @@
 
 use std::cell::{Cell, OnceCell, RefCell};
 use std::future::poll_fn;
-use std::io;
+use std::io::{self, IoSlice, Write};
 use std::net::SocketAddr;
 use std::os::fd::{AsFd, AsRawFd, RawFd};
 use std::rc::Rc;
@@ -21,6 +21,7 @@ use super::shared_streams::SharedStream;
 pub use super::socket::{TcpListener, resolve};
 use super::socket::{cvt, open_socket, set_option, to_sockaddr};
 use super::syscalls::advance;
+use crate::net::SocketWriter;
 
 /// Fewer bytes arrive in too few segments to repay two more system calls.
 const GATHER_BYTES_MIN: usize = 64 << 10;
@@ -200,6 +201,22 @@ impl TcpStream {
             }
         }
         Ok(())
+    }
+
+    pub async fn write_once(
+        &self,
+        source: &mut impl FnMut(&mut dyn Write) -> io::Result<usize>,
+    ) -> io::Result<usize> {
+        let mut has_waited = false;
+        loop {
+            match source(&mut SocketWriter(|bufs: &[IoSlice<'_>]| self.send(bufs))) {
+                Err(e) if e.kind() == io::ErrorKind::Interrupted => continue,
+                Err(e) if e.kind() == io::ErrorKind::WouldBlock => {}
+                sent => return sent,
+            }
+            self.writable(has_waited).await?;
+            has_waited = true;
+        }
     }
 
     /// Waits for room. io_uring ends the wait at once if the peer has closed its sending half, so

@@ -3,9 +3,8 @@
 use std::ffi::{CStr, CString};
 use std::io;
 use std::net::{Ipv6Addr, Shutdown, SocketAddr, ToSocketAddrs};
+use std::ops::Deref;
 use std::os::fd::{AsFd, AsRawFd, FromRawFd, OwnedFd, RawFd};
-
-use bytes::Bytes;
 
 use super::blocking::look_up;
 use super::net::TcpStream;
@@ -97,7 +96,7 @@ impl TcpStream {
         Ok(())
     }
 
-    pub(super) fn send(&self, bufs: &[Bytes]) -> io::Result<usize> {
+    pub(super) fn send(&self, bufs: &[impl Deref<Target = [u8]>]) -> io::Result<usize> {
         let mut iov = [libc::iovec { iov_base: std::ptr::null_mut(), iov_len: 0 }; BUFFERS_MAX];
         let count = bufs.len().min(BUFFERS_MAX);
         for (slot, buf) in iov.iter_mut().zip(bufs) {

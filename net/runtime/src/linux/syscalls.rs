@@ -5,6 +5,7 @@
 
 use std::ffi::CStr;
 use std::io;
+use std::ops::Deref;
 use std::os::fd::{AsRawFd, FromRawFd, OwnedFd};
 
 use bytes::Bytes;
@@ -112,7 +113,7 @@ fn fallocate(fd: &OwnedFd, mode: libc::c_int, len: u64) -> io::Result<()> {
     retry(|| unsafe { libc::fallocate(fd.as_raw_fd(), mode, 0, len) } as isize).map(drop)
 }
 
-pub(super) fn iovec(buf: &Bytes) -> libc::iovec {
+pub(super) fn iovec(buf: &impl Deref<Target = [u8]>) -> libc::iovec {
     libc::iovec { iov_base: buf.as_ptr().cast_mut().cast(), iov_len: buf.len() }
 }
 

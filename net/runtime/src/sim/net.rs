@@ -3,16 +3,17 @@
 use std::cell::RefCell;
 use std::collections::VecDeque;
 use std::future::poll_fn;
-use std::io;
+use std::io::{self, IoSlice, Write};
 use std::net::{IpAddr, Ipv4Addr, Shutdown, SocketAddr};
 use std::rc::Rc;
-use std::task::Poll;
+use std::task::{Context, Poll};
 
 use bytes::{Buf, BufMut, Bytes};
 
 use super::kernel::{Kernel, Location};
 use super::network::{Backlog, Connection, End, delay, passes, send, send_fin, send_reset};
 use super::node::{address, at_address};
+use crate::net::SocketWriter;
 
 /// Ports given to clients and to listeners on port 0.
 const EPHEMERAL: u64 = 32_768;
@@ -199,36 +200,73 @@ impl TcpStream {
     }
 
     pub async fn write_all(&self, bufs: &mut Vec<Bytes>) -> io::Result<()> {
-        if self.connection.borrow().joins_nodes() {
-            let kernel = Kernel::current();
-            let traffic = &mut kernel.network.borrow_mut().traffic;
-            traffic.writes += 1;
-            traffic.bytes += bufs.iter().map(|buf| buf.len() as u64).sum::<u64>();
-        }
+        self.count_write(bufs.iter().map(Bytes::len).sum());
         while let Some(first) = bufs.first_mut() {
-            let len = poll_fn(|cx| {
-                let mut c = self.connection.borrow_mut();
-                if let Some(error) = c.ends[self.side].error {
-                    return Poll::Ready(Err(io::Error::from(error)));
-                }
-                if c.ends[self.side].write_shut {
-                    return Poll::Ready(Err(io::ErrorKind::BrokenPipe.into()));
-                }
-                match c.room(self.side) {
-                    0 => {
-                        c.ends[self.side].writer = Some(cx.waker().clone());
-                        Poll::Pending
-                    }
-                    room => Poll::Ready(Ok(room.min(first.len()))),
-                }
-            })
-            .await?;
+            let len = poll_fn(|cx| self.poll_room(cx)).await?.min(first.len());
             send(&Kernel::current(), &self.connection, self.side, first.split_to(len));
             if !first.has_remaining() {
                 bufs.remove(0);
             }
         }
         Ok(())
+    }
+
+    pub async fn write_once(
+        &self,
+        source: &mut impl FnMut(&mut dyn Write) -> io::Result<usize>,
+    ) -> io::Result<usize> {
+        poll_fn(|cx| {
+            let send = |bufs: &[IoSlice<'_>]| match self.poll_room(cx) {
+                Poll::Ready(room) => Ok(self.send_copy(bufs, room?)),
+                Poll::Pending => Err(io::ErrorKind::WouldBlock.into()),
+            };
+            match source(&mut SocketWriter(send)) {
+                Err(e) if e.kind() == io::ErrorKind::WouldBlock => Poll::Pending,
+                sent => Poll::Ready(sent),
+            }
+        })
+        .await
+    }
+
+    /// Sends up to `room` bytes from the front of `bufs`, and returns their number.
+    fn send_copy(&self, bufs: &[IoSlice<'_>], room: usize) -> usize {
+        let mut copy = Vec::new();
+        for buf in bufs {
+            let len = buf.len().min(room - copy.len());
+            copy.extend_from_slice(&buf[..len]);
+        }
+
+        let len = copy.len();
+        self.count_write(len);
+        send(&Kernel::current(), &self.connection, self.side, copy.into());
+        len
+    }
+
+    /// The bytes that may be sent now, which are at least one.
+    fn poll_room(&self, cx: &mut Context<'_>) -> Poll<io::Result<usize>> {
+        let mut c = self.connection.borrow_mut();
+        if let Some(error) = c.ends[self.side].error {
+            return Poll::Ready(Err(io::Error::from(error)));
+        }
+        if c.ends[self.side].write_shut {
+            return Poll::Ready(Err(io::ErrorKind::BrokenPipe.into()));
+        }
+        match c.room(self.side) {
+            0 => {
+                c.ends[self.side].writer = Some(cx.waker().clone());
+                Poll::Pending
+            }
+            room => Poll::Ready(Ok(room)),
+        }
+    }
+
+    fn count_write(&self, bytes: usize) {
+        if self.connection.borrow().joins_nodes() {
+            let kernel = Kernel::current();
+            let traffic = &mut kernel.network.borrow_mut().traffic;
+            traffic.writes += 1;
+            traffic.bytes += bytes as u64;
+        }
     }
 
     pub fn shutdown(&self, how: Shutdown) -> io::Result<()> {
