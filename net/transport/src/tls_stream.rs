@@ -1,9 +1,13 @@
 //! Drives a rustls connection on a shard's socket.
 //!
 //! Invariants: an idle connection holds no buffer of ours, since ciphertext is read into one buffer
-//! per shard; `received` is at most `READ_BYTES_MAX` and `unsent` about `WRITE_BYTES_MAX` long.
+//! per shard; `received` is at most `READ_BYTES_MAX` long; rustls holds about `WRITE_BYTES_MAX` of
+//! unsent records, and the socket sends them from there, so a cancelled write loses none.
 //! rustls validates alerts and records; a missing close_notify is the end of the stream, because
 //! the protocols above delimit their own frames.
+//!
+//! rustls's unbuffered API would save a copy of the input and add one of the output; see
+//! `docs/internals/network.md`.
 
 use std::cell::{Cell, RefCell};
 use std::io::{self, BufRead, IoSlice, Write};
@@ -81,8 +85,6 @@ pub(crate) struct TlsSession {
     connection: RefCell<Option<Connection>>,
     /// Ciphertext that rustls has not taken yet.
     received: RefCell<Bytes>,
-    /// Ciphertext that the socket has not taken yet.
-    unsent: Cell<Vec<Bytes>>,
     /// The ciphertext read so far, up to `KEPT_INPUT_BYTES_MAX`.
     input_bytes: Cell<usize>,
 }
@@ -92,7 +94,7 @@ impl TlsSession {
         connection.set_buffer_limit(None);
         let input_bytes = Cell::new(received.len());
         let (connection, received) = (RefCell::new(Some(connection)), RefCell::new(received));
-        Box::new(TlsSession { connection, received, unsent: Cell::default(), input_bytes })
+        Box::new(TlsSession { connection, received, input_bytes })
     }
 
     /// rustls does not report its memory. It may keep its input twice, as received and as parsed.
@@ -114,7 +116,7 @@ impl TlsSession {
         let mut received = self.received.take();
         let mut is_first = true;
         loop {
-            socket.write_all(&mut vec![take_output(&mut connection, 0)]).await?;
+            socket.write_from(|writer| connection.write_tls(writer)).await?;
             if !connection.is_handshaking() {
                 break;
             }
@@ -139,7 +141,7 @@ impl TlsSession {
             .await;
             if let Err(error) = processed {
                 // The alert tells the peer what is wrong.
-                let _ = socket.write_all(&mut vec![take_output(&mut connection, 0)]).await;
+                let _ = socket.write_from(|writer| connection.write_tls(writer)).await;
                 return Err(error);
             }
         }
@@ -164,7 +166,8 @@ impl TlsSession {
         let mut received = self.received.borrow_mut();
         let mut input = &received[..];
         let decrypted = decrypt(connection, &mut input, buffer);
-        *received = Bytes::copy_from_slice(input);
+        // An empty rest does not keep the allocation.
+        *received = received.slice_ref(input);
         if let Some(count) = decrypted? {
             return Poll::Ready(Ok(count));
         }
@@ -190,11 +193,12 @@ impl TlsSession {
     }
 
     pub async fn write_all(&self, socket: &TcpStream, segments: &mut Vec<Bytes>) -> io::Result<()> {
-        let mut unsent = Unsent { segments: self.unsent.take(), home: &self.unsent };
-        socket.write_all(&mut unsent.segments).await?;
+        // A cancelled write may have left records.
+        self.flush(socket).await?;
+
         while !segments.is_empty() {
-            unsent.segments.push(self.encrypt(segments)?);
-            socket.write_all(&mut unsent.segments).await?;
+            self.encrypt(segments)?;
+            self.flush(socket).await?;
             if !segments.is_empty() {
                 yield_if_needed().await;
             }
@@ -202,8 +206,17 @@ impl TlsSession {
         Ok(())
     }
 
-    /// Encrypts and removes up to `WRITE_BYTES_MAX` bytes from the front of `segments`.
-    fn encrypt(&self, segments: &mut Vec<Bytes>) -> io::Result<Bytes> {
+    /// Sends the records that rustls has queued.
+    async fn flush(&self, socket: &TcpStream) -> io::Result<()> {
+        let records = |writer: &mut dyn Write| match self.connection.borrow_mut().as_mut() {
+            Some(connection) => connection.write_tls(writer),
+            None => Ok(0),
+        };
+        socket.write_from(records).await
+    }
+
+    /// Moves up to `WRITE_BYTES_MAX` bytes from the front of `segments` into queued records.
+    fn encrypt(&self, segments: &mut Vec<Bytes>) -> io::Result<()> {
         let mut connection = self.connection.borrow_mut();
         let connection = connection.as_mut().ok_or(io::ErrorKind::NotConnected)?;
         let (mut slices, mut room) = (Vec::new(), WRITE_BYTES_MAX);
@@ -215,37 +228,22 @@ impl TlsSession {
                 break;
             }
         }
-        let written = connection.writer().write_vectored(&slices)?;
-        let mut left = written;
+        let mut left = connection.writer().write_vectored(&slices)?;
         segments.retain_mut(|segment| {
             let taken = segment.len().min(left);
             segment.advance(taken);
             left -= taken;
             !segment.is_empty()
         });
-        Ok(take_output(connection, written))
+        Ok(())
     }
 
     /// Sends close_notify if the socket takes it at once.
     pub fn notify_close(&self, socket: &TcpStream) {
-        let mut unsent = self.unsent.take();
         if let Some(connection) = self.connection.borrow_mut().as_mut() {
             connection.send_close_notify();
-            unsent.push(take_output(connection, 0));
         }
-        let _ = pin!(socket.write_all(&mut unsent)).poll(&mut Context::from_waker(Waker::noop()));
-    }
-}
-
-/// Keeps the ciphertext of a cancelled write for the next one.
-struct Unsent<'a> {
-    segments: Vec<Bytes>,
-    home: &'a Cell<Vec<Bytes>>,
-}
-
-impl Drop for Unsent<'_> {
-    fn drop(&mut self) {
-        self.home.set(std::mem::take(&mut self.segments));
+        let _ = pin!(self.flush(socket)).poll(&mut Context::from_waker(Waker::noop()));
     }
 }
 
@@ -286,13 +284,4 @@ fn decrypt(
         }
     }
     Ok((count > 0).then_some(count))
-}
-
-/// The records that rustls has queued, for about `plaintext_bytes` of data.
-fn take_output(connection: &mut Connection, plaintext_bytes: usize) -> Bytes {
-    let mut output = Vec::with_capacity(plaintext_bytes + plaintext_bytes / 256 + 64);
-    while connection.wants_write() {
-        connection.write_tls(&mut output).expect("writing to a vector succeeds");
-    }
-    output.into()
 }
