@@ -18,6 +18,9 @@ pub struct Args {
     /// killed
     #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u8).range(1..=5))]
     pub nodes: u8,
+    /// Number of shards of each Millrace node, whatever the host's cores (default: one per core)
+    #[arg(long, value_parser = clap::value_parser!(u16).range(1..))]
+    pub shards: Option<u16>,
     /// Number of suites to run concurrently; they mostly wait for session timeouts
     #[arg(long, default_value_t = 4)]
     pub jobs: usize,

@@ -24,6 +24,8 @@ pub struct Brokers {
     pub bootstrap: Option<String>,
     /// Number of nodes in a fresh cluster.
     pub nodes: usize,
+    /// Number of shards of a Millrace node, unless it has its default.
+    pub shards: Option<u16>,
     pub keep: bool,
     /// The binary under test.
     pub millrace: PathBuf,
@@ -81,6 +83,9 @@ impl Brokers {
         let members = [member(1, data.to_path_buf())?];
         let mut dev = Command::new(self.binary()?);
         dev.args(["dev", "--port", &members[0].address.port().to_string(), "--data"]).arg(data);
+        for setting in self.shard_settings() {
+            dev.args(["--set", &setting]);
+        }
         dev.args(args);
         self.launch(Broker::Millrace, &members, vec![dev], data)
     }
@@ -123,6 +128,12 @@ impl Brokers {
         Ok(node)
     }
 
+    /// The shards are not pinned, because they may outnumber the cores.
+    fn shard_settings(&self) -> Vec<String> {
+        let Some(shards) = self.shards else { return Vec::new() };
+        vec![format!("millrace.shards={shards}"), "millrace.shards.pin=false".to_owned()]
+    }
+
     fn binary(&self) -> Result<&Path> {
         if !self.millrace.is_file() {
             bail!("{} does not exist; cargo xtask compat builds it", self.millrace.display());
@@ -139,10 +150,14 @@ impl Brokers {
         members: &[Member],
         more: &str,
     ) -> Result<Command> {
-        member.configure(&(properties(member, members) + more))?;
+        let common = properties(member, members);
         if kind == Broker::Millrace {
+            let shards = self.shard_settings().join("\n");
+            member.configure(&format!("{common}{shards}\n{more}"))?;
             return Ok(member.command(self.binary()?));
         }
+
+        member.configure(&(common + more))?;
         let properties = member.config_file();
         let jars = self.jars.as_ref().context("Apache Kafka's jars are not installed")?;
         if !member.data().join("meta.properties").exists() {

@@ -184,6 +184,7 @@ pub fn run(args: &Args) -> Result<bool> {
         kind: args.broker,
         bootstrap: args.bootstrap.clone(),
         nodes: usize::from(args.nodes),
+        shards: args.shards,
         keep: args.keep,
         millrace: binary(),
         jars: Some(jars.clone()),
