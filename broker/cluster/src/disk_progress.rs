@@ -18,7 +18,7 @@ use metadata::{METADATA_SHARD, NodeId};
 use replica::ReplicaShard;
 use rpc::PeerId;
 use runtime::task::{self, Class};
-use runtime::time::sleep;
+use runtime::time::next_round;
 use serde::{Deserialize, Serialize};
 
 use crate::leadership_transfers::LeadershipTransfers;
@@ -115,7 +115,7 @@ impl DiskProgress {
                     self.exchange_reports();
                 }
             }
-            sleep(DiskLag::ROUND).await;
+            next_round(DiskLag::ROUND).await;
         }
     }
 

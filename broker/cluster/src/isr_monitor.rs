@@ -17,7 +17,7 @@ use metadata::{
 use raft_group::{GroupLag, RaftIndex, ReplicaId};
 use replica::{LeaderTracker, Raft};
 use rpc::PeerId;
-use runtime::time::sleep;
+use runtime::time::next_round;
 
 use crate::isr::{CHECK_INTERVAL, Departure, Isr, IsrChange, LagBounds};
 use crate::leader_announcer::LeaderAnnouncer;
@@ -120,7 +120,7 @@ impl IsrTracker {
     /// Checks the ISRs periodically; runs as long as the shard.
     pub async fn run_isr_loop(self: Rc<Self>) {
         loop {
-            sleep(CHECK_INTERVAL).await;
+            next_round(CHECK_INTERVAL).await;
             let changed = self.check_isrs();
             if changed.is_empty() {
                 continue;

@@ -13,7 +13,7 @@ use metadata::{LeaderAnnouncement, METADATA_GROUP, RaftGroupId, node_of};
 use raft_group::{GroupStatus, Leadership};
 use replica::{LeaderTracker, Raft};
 use runtime::task::{self, Class};
-use runtime::time::sleep;
+use runtime::time::next_round;
 
 use crate::isr_monitor::IsrTracker;
 use crate::leader_announcer::LeaderAnnouncer;
@@ -74,7 +74,7 @@ impl GroupLeaders {
     /// necessary; runs as long as the shard.
     pub(crate) async fn run_leader_announcement_loop(self: Rc<Self>) {
         loop {
-            sleep(ROUND_INTERVAL).await;
+            next_round(ROUND_INTERVAL).await;
             let (image, statuses) = (self.images.current(), self.raft.statuses());
             self.transfers.replace_unfit_leaders(&image, &statuses);
             let mut led = Vec::new();

@@ -12,7 +12,7 @@ use controller::{HEARTBEAT_INTERVAL_MAX, Sessions};
 use metadata::{Image, NodeId};
 use replica::Raft;
 use rpc::PeerId;
-use runtime::time::{Instant, sleep};
+use runtime::time::{Instant, next_round};
 use serde::{Deserialize, Serialize};
 
 use crate::discovery::metadata_voters;
@@ -93,7 +93,7 @@ impl Liveness {
                 self.peers
                     .send(self.heartbeat_targets(), &Heartbeat { node: self.shard.node.node_id() });
             }
-            sleep(every).await;
+            next_round(every).await;
         }
     }
 

@@ -10,7 +10,7 @@ use context::{Images, ShardContext};
 use controller::{QuorumSize, restore_replication};
 use metadata::{Image, METADATA_GROUP, NodeId};
 use replica::Raft;
-use runtime::time::sleep;
+use runtime::time::next_round;
 
 use crate::metadata_writer::MetadataWriter;
 
@@ -54,7 +54,7 @@ pub(crate) async fn run_redundancy_loop(
     writer: Rc<MetadataWriter>,
 ) {
     loop {
-        sleep(CHECK_INTERVAL).await;
+        next_round(CHECK_INTERVAL).await;
         let size = quorum_size(&shard, &raft, &writer);
         shard.metrics.metadata_voters.set(size.voters as u64);
         shard.metrics.metadata_voters_missing.set(size.missing() as u64);

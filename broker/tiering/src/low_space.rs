@@ -23,7 +23,7 @@ use replica::{
     pause_between_passes,
 };
 use runtime::task::{self, Class};
-use runtime::time::{Instant, sleep};
+use runtime::time::{Instant, next_round};
 use serde::{Deserialize, Serialize};
 
 use crate::headroom::{Candidate, Headroom, oldest};
@@ -78,7 +78,7 @@ impl LowSpace {
         let (mut rejected, mut is_releasing) = (BTreeMap::<PartitionId, Instant>::new(), false);
         loop {
             let pause = if is_releasing { ROUND_PAUSE } else { DiskState::CHECK_INTERVAL };
-            sleep(pause_between_passes(&self.partitions, pause)).await;
+            next_round(pause_between_passes(&self.partitions, pause)).await;
             let shards = self.shard.node.metrics.shards.iter();
             headroom.observe(shards.map(|it| it.destaged_bytes.get()).sum(), Instant::now());
             rejected.retain(|_, at| at.elapsed() < RELEASE_BACKOFF);

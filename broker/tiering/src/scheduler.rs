@@ -19,7 +19,7 @@ use replica::{
 };
 use runtime::Mutant;
 use runtime::task::{self, Class};
-use runtime::time::{Instant, sleep, wall_clock_ms};
+use runtime::time::{Instant, next_round, wall_clock_ms};
 
 use crate::backup::{Alerts, BackupWriter, Cleanup, Destination, Job, Policy, Surveyor};
 use crate::changes::Changes;
@@ -121,7 +121,7 @@ impl Scheduler {
         let (schedule, metrics) = (&self.schedule, &self.shard.metrics);
         let mut published = Alerts::default();
         loop {
-            sleep(pause_between_passes(&self.partitions, self.check_interval())).await;
+            next_round(pause_between_passes(&self.partitions, self.check_interval())).await;
             self.loader.expire_cached();
             let ids: Vec<_> = schedule.partitions.borrow().keys().copied().collect();
             let (mut segments, mut bytes, mut lag_bytes) = (0, 0, 0);

@@ -13,7 +13,7 @@ use std::time::Duration;
 use bytes::{Buf, Bytes};
 use futures_lite::future::or;
 use runtime::sync::oneshot;
-use runtime::time::{Instant, sleep_until, timeout};
+use runtime::time::{Instant, next_round, sleep_until, timeout};
 use transport::Stream;
 
 use crate::frame::{Body, Frame, FrameKind, FrameReader, OutFrame};
@@ -283,7 +283,8 @@ pub(crate) async fn write_frames(
     loop {
         let taken = outbox.take(&mut pieces, &wanted);
         if pieces.is_empty() {
-            if timeout(heartbeat_interval, outbox.filled()).await.is_ok() {
+            or(outbox.filled(), next_round(heartbeat_interval)).await;
+            if !outbox.is_empty() {
                 continue;
             }
             pieces.extend(OutFrame::new(FrameKind::Heartbeat, 0, 0, Vec::new()).pieces);

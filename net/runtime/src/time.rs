@@ -8,6 +8,8 @@ use std::task::Poll;
 use std::time::Duration;
 
 use crate::world;
+#[cfg(simulation)]
+use crate::world::time::grid_offset_ns;
 
 /// A point on this node's monotonic clock, in nanoseconds; never compared across nodes.
 #[derive(Copy, Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -94,6 +96,40 @@ pub async fn sleep_until(deadline: Instant) {
     world::time::sleep_until(deadline.0).await;
 }
 
+/// The spacing of the instants at which the periodic tasks of a shard run.
+const ROUND_GRID: Duration = Duration::from_millis(50);
+
+/// Pauses a periodic task until its next round. All such tasks of a shard share their wake-ups,
+/// which [`sleep`] would spread over time.
+///
+/// Rounds are `interval` apart. After a round that was late or long, the pause differs from
+/// `interval` by up to half of that, and by at most 25 ms. Missed rounds are not made up for.
+pub async fn next_round(interval: Duration) {
+    sleep_until(round_after(Instant::now(), interval, grid_offset_ns())).await;
+}
+
+/// Differs between shards, so that those which share a CPU do not all wake at once.
+#[cfg(not(simulation))]
+fn grid_offset_ns() -> u64 {
+    thread_local! {
+        static OFFSET_NS: u64 = crate::random::below(ROUND_GRID.as_nanos() as u64);
+    }
+    OFFSET_NS.with(|offset_ns| *offset_ns)
+}
+
+/// The point of the grid that is nearest to `now + interval`. A short interval is its own grid.
+fn round_after(now: Instant, interval: Duration, grid_offset_ns: u64) -> Instant {
+    let exact = now + interval;
+    let grid_ns = interval.min(ROUND_GRID).as_nanos() as u64;
+    // Rounding would change the rate of any other interval.
+    if grid_ns == 0 || !interval.as_nanos().is_multiple_of(u128::from(grid_ns)) {
+        return exact;
+    }
+
+    let latest_ns = exact.0.saturating_add(grid_ns / 2);
+    Instant(latest_ns - latest_ns.wrapping_add(grid_offset_ns) % grid_ns)
+}
+
 /// The error of a [`timeout`] that expired.
 #[derive(Copy, Clone, Debug, PartialEq, Eq)]
 pub struct Elapsed;
@@ -117,4 +153,32 @@ pub async fn timeout<F: Future>(d: Duration, f: F) -> Result<F::Output, Elapsed>
         limit.as_mut().poll(cx).map(|()| Err(Elapsed))
     })
     .await
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const MS: u64 = 1_000_000;
+
+    fn next_ms(now_ms: u64, interval_ms: u64) -> u64 {
+        round_after(Instant(now_ms * MS), Duration::from_millis(interval_ms), 43 * MS).0 / MS
+    }
+
+    #[test]
+    fn tasks_that_start_at_different_times_share_their_rounds() {
+        assert_eq!([990, 1_007, 1_031].map(|now_ms| next_ms(now_ms, 100)), [1_107; 3]);
+        assert_eq!([10, 50, 250].map(|interval| next_ms(1_008, interval)), [1_017, 1_057, 1_257]);
+    }
+
+    #[test]
+    fn a_late_round_is_followed_by_at_least_half_an_interval() {
+        assert_eq!([1_031, 1_032, 1_056].map(|now_ms| next_ms(now_ms, 50)), [1_057, 1_107, 1_107]);
+    }
+
+    #[test]
+    fn an_interval_that_does_not_fit_the_grid_is_kept() {
+        assert_eq!([0, 70].map(|interval| next_ms(1_001, interval)), [1_001, 1_071]);
+        assert!(round_after(Instant(MS), Duration::MAX, 0) > Instant(u64::MAX / 2));
+    }
 }

@@ -14,7 +14,7 @@ use limiter::Requester;
 use runtime::{
     net::{TcpListener, TcpStream, UnixListener},
     task::{Class, Task, spawn},
-    time::{sleep, timeout},
+    time::{next_round, timeout},
 };
 
 use crate::{
@@ -281,7 +281,7 @@ async fn sweep(shard: Rc<ShardState>) {
         while !shard.has_connections() {
             shard.changed.notified().await;
         }
-        sleep(shard.timeouts.sweep_interval()).await;
+        next_round(shard.timeouts.sweep_interval()).await;
         shard.sweep();
     }
 }

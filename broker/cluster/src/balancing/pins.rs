@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use controller::{PinProgress, follow_pins};
 use runtime::task::compute;
-use runtime::time::sleep;
+use runtime::time::next_round;
 
 use crate::metadata_writer::MetadataWriter;
 
@@ -20,7 +20,7 @@ pub(crate) async fn run_pin_loop(writer: Rc<MetadataWriter>) {
     // The metadata index at which every pin was followed.
     let mut settled = None;
     loop {
-        sleep(CHECK_INTERVAL).await;
+        next_round(CHECK_INTERVAL).await;
         let image = writer.latest();
         let index = image.index;
         let has_work = image.pinned_topics().chain(image.topics_changing_class()).next().is_some();

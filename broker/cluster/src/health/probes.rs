@@ -16,7 +16,7 @@ use futures_util::future::join_all;
 use metadata::{Image, METADATA_SHARD, NodeId};
 use replica::{Membership, ReplicaShard};
 use rpc::{CallError, CallFailure, NodeState, PeerId};
-use runtime::time::{Instant, sleep, wall_clock_ms};
+use runtime::time::{Instant, next_round, sleep, wall_clock_ms};
 use serde::{Deserialize, Serialize};
 
 use super::clocks::Clocks;
@@ -165,7 +165,7 @@ impl Prober {
                 self.transfers.publish_cuts(&counts);
                 published = counts;
             }
-            sleep(ROUND_PAUSE).await;
+            next_round(ROUND_PAUSE).await;
         }
     }
 

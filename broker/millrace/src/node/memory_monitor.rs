@@ -17,7 +17,7 @@ use futures_util::future::join_all;
 use runtime::memory::{resident_bytes, trim_heap};
 use runtime::recorder::Timer;
 use runtime::task::Class;
-use runtime::time::{Instant, sleep};
+use runtime::time::{Instant, next_round};
 
 use super::shard::Shard;
 
@@ -89,7 +89,7 @@ async fn run_memory_loop(shard: Rc<Shard>) {
     let mut read_cache_bytes = node.memory.read_cache_bytes_min();
     fit_read_caches(&shard, &mut read_cache_bytes).await;
     loop {
-        sleep(if is_busy { BUSY_INTERVAL } else { IDLE_INTERVAL }).await;
+        next_round(if is_busy { BUSY_INTERVAL } else { IDLE_INTERVAL }).await;
         is_busy = std::mem::replace(&mut work, work_done(node)).abs_diff(work) >= BUSY_BYTES_MIN;
         let resident = fit_read_caches(&shard, &mut read_cache_bytes).await.unwrap_or(0);
         resident_min = resident.min(resident_min);

@@ -10,7 +10,7 @@ use authentication::{Account, Accounts, Credential, Hash, Login, Lookup};
 use context::Sharded;
 use metadata::Image;
 use runtime::task::{Class, blocking};
-use runtime::time::{sleep, wall_clock_ms};
+use runtime::time::{next_round, wall_clock_ms};
 use security::{
     Client, Identity, Operation, Principal, Resource, ScramCredential, ScramMechanism, audit,
 };
@@ -102,7 +102,7 @@ pub(super) fn start_refreshing(shard: &Rc<Shard>) {
     }
     shard.spawn(Class::Background, |shard| async move {
         loop {
-            sleep(REFRESH_INTERVAL).await;
+            next_round(REFRESH_INTERVAL).await;
             refresh(&shard).await;
         }
     });

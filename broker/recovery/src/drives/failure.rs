@@ -13,7 +13,7 @@ use replica::{
     ReplicaShard, Spill, Spills,
 };
 use runtime::task::{self, Class, yield_if_slice_used};
-use runtime::time::sleep;
+use runtime::time::next_round;
 
 use crate::offline::OfflineReplicas;
 
@@ -63,7 +63,7 @@ impl DriveFailures {
                 self.log_store.note_strays_changed();
             }
             self.restart_spills().await;
-            sleep(POLL_INTERVAL).await;
+            next_round(POLL_INTERVAL).await;
         }
     }
 

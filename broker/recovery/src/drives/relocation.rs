@@ -15,7 +15,7 @@ use replica::{
     Checkpointer, LogRelocation, Maintenance, OnlineLog, Partition, Partitions, ReplicaObserver,
     ReplicaShard,
 };
-use runtime::time::{Instant, sleep};
+use runtime::time::{Instant, next_round, sleep};
 
 use super::failure::POLL_INTERVAL;
 use super::leftovers::Leftovers;
@@ -76,7 +76,7 @@ impl Relocator {
                 }
             }
             self.leftovers.delete_due().await;
-            sleep(POLL_INTERVAL).await;
+            next_round(POLL_INTERVAL).await;
         }
     }
 

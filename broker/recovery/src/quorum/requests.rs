@@ -22,7 +22,7 @@ use context::ShardContext;
 use metadata::NodeId;
 use runtime::fs;
 use runtime::task::compute;
-use runtime::time::{Instant, sleep};
+use runtime::time::{Instant, next_round, sleep};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
@@ -86,7 +86,7 @@ impl RequestFiles {
     pub async fn run_request_loop(self: Rc<Self>) {
         let mut served_at: Option<Instant> = None;
         loop {
-            sleep(POLL_INTERVAL).await;
+            next_round(POLL_INTERVAL).await;
             let is_watched = served_at.is_some_and(|at| at.elapsed() < WATCH_INTERVAL_MAX);
             if !is_watched && !self.may_have_lost_nodes() {
                 continue;

@@ -19,7 +19,7 @@ use metadata::{Image, PartitionId};
 use replica::{Checkpointer, Partitions, ReassignedReplicas};
 use rpc::PeerId;
 use runtime::task::yield_if_slice_used;
-use runtime::time::{Instant, sleep};
+use runtime::time::{Instant, next_round};
 
 use crate::catch_up::{DescribePartition, PagedCalls};
 use crate::copy::{CopyError, PartitionCopier, PartitionCopy, may_be_throttled};
@@ -113,7 +113,7 @@ impl AddingReplicas {
     pub(crate) async fn run_copy_loop(self: Rc<Self>) {
         loop {
             let reassignments = self.images.current().reassignments.len() as u32;
-            sleep(ROUND_INTERVAL.max(ROUND_INTERVAL_EACH * reassignments)).await;
+            next_round(ROUND_INTERVAL.max(ROUND_INTERVAL_EACH * reassignments)).await;
             let image = self.images.current();
             let is_current = |id: &PartitionId, progress: &CopyProgress| {
                 image

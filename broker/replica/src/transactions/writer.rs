@@ -20,7 +20,7 @@ use record::{BatchHeader, EndTxnMarker};
 use runtime::Mutant;
 use runtime::sync::Semaphore;
 use runtime::task::{self, Class};
-use runtime::time::{sleep, wall_clock_ms};
+use runtime::time::{next_round, wall_clock_ms};
 
 use crate::acks::append_error::{AppendError, Rejected, VerifyError};
 use crate::acks::append_part::{AppendPart, AppendResponse, Appended, Origin};
@@ -249,7 +249,7 @@ impl TransactionWriter {
         let writer = self.clone();
         let run = async move {
             loop {
-                sleep(pause_between_passes(&writer.partitions, GAUGE_INTERVAL)).await;
+                next_round(pause_between_passes(&writer.partitions, GAUGE_INTERVAL)).await;
                 writer.update_gauges().await;
                 crate::transactions::mirrored::abort_mirrored_transactions(
                     &writer.partitions,

@@ -93,6 +93,9 @@ pub(super) struct Kernel {
     now: Cell<u64>,
     steps: Cell<u64>,
     pub mailbox_messages: Cell<u64>,
+    pub timer_wakeups: Cell<u64>,
+    /// The deadline of the timer that expired last, by node.
+    last_expiries: RefCell<BTreeMap<usize, u64>>,
     pub cores: Cell<u64>,
     trace: Cell<u64>,
     numbers: Cell<u64>,
@@ -128,6 +131,8 @@ impl Kernel {
             now: Cell::new(1_000_000_000),
             steps: Cell::new(0),
             mailbox_messages: Cell::new(0),
+            timer_wakeups: Cell::new(0),
+            last_expiries: RefCell::default(),
             cores: Cell::new(1),
             trace: Cell::new(mix(seed)),
             numbers: Cell::new(0),
@@ -208,6 +213,14 @@ impl Kernel {
 
     pub fn steps(&self) -> u64 {
         self.steps.get()
+    }
+
+    /// Counts a timer of the running task, unless another of its node had the same deadline.
+    pub fn count_expiry(&self, deadline: u64) {
+        let Some(Location { node, .. }) = self.running() else { return };
+        if self.last_expiries.borrow_mut().insert(node, deadline) != Some(deadline) {
+            self.timer_wakeups.update(|count| count + 1);
+        }
     }
 
     pub fn below(&self, bound: u64) -> u64 {

@@ -5,7 +5,8 @@ use std::pin::Pin;
 use std::rc::Weak;
 use std::task::{Context, Poll};
 
-use super::kernel::{Event, EventKey, Kernel};
+use super::kernel::{Event, EventKey, Kernel, Location};
+use super::rng::mix;
 
 /// A node's monotonic clock, if its rate differs from virtual time.
 #[derive(Copy, Clone)]
@@ -63,6 +64,13 @@ pub fn now_ns() -> u64 {
 
 pub use now_ns as recent_ns;
 
+/// The simulated shards of a node share one grid, because a task does not know its shard.
+pub fn grid_offset_ns() -> u64 {
+    let kernel = Kernel::current();
+    let Location { node, incarnation } = kernel.location();
+    mix(mix(kernel.seed ^ node as u64) ^ incarnation) % 1_000_000_000
+}
+
 pub fn wall_clock_ms() -> i64 {
     let kernel = Kernel::current();
     let node = kernel.location().node;
@@ -94,10 +102,14 @@ impl Future for Sleep {
     type Output = ();
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<()> {
         let kernel = Kernel::current();
+        let has_waited = self.registered.is_some();
         self.forget();
         let deadline = clock_rate(&kernel)
             .map_or(self.deadline_ns, |clock_rate| clock_rate.world(self.deadline_ns));
         if kernel.now() >= deadline {
+            if has_waited {
+                kernel.count_expiry(deadline);
+            }
             return Poll::Ready(());
         }
         let key = kernel.at(deadline, Event::Wake(cx.waker().clone()));

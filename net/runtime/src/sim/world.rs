@@ -129,6 +129,12 @@ impl World {
         self.kernel.mailbox_messages.get()
     }
 
+    /// How often timers have woken a node so far. Timers with the same deadline count once, on
+    /// whichever shards they are.
+    pub fn timer_wakeups(&self) -> u64 {
+        self.kernel.timer_wakeups.get()
+    }
+
     /// The traffic between nodes so far, and their open connections.
     pub fn traffic(&self) -> Traffic {
         let network = self.kernel.network.borrow();

@@ -14,7 +14,7 @@ use context::DataDirError;
 use context::drives::Manifest;
 use metadata::{DriveRecord, FormatVersion, Image, MetadataRecord, TopicId};
 use runtime::task::{self, Class};
-use runtime::time::sleep;
+use runtime::time::next_round;
 
 use super::drive_set::DriveSet;
 use crate::node::shard::Shard;
@@ -60,7 +60,7 @@ async fn run_report_loop(shard: Rc<Shard>, counts: Rc<RefCell<Vec<(TopicId, u32)
                 tracing::debug!(%error, "failed to report a drive failure; will retry");
             }
         }
-        sleep(REPORT_INTERVAL).await;
+        next_round(REPORT_INTERVAL).await;
     }
 }
 

@@ -14,7 +14,7 @@ use context::{DataDirError, Sharded};
 use futures_util::future::join_all;
 use metadata::TopicId;
 use runtime::task::{self, Class};
-use runtime::time::{Instant, sleep};
+use runtime::time::{Instant, next_round};
 
 use super::copy_choice::Superseded;
 use super::drive_set::{DriveSet, log_failure};
@@ -77,7 +77,7 @@ impl Monitor {
             }
             let online = self.shard.node.drives.online().len();
             self.shard.metrics.log_dirs_offline.set((listed.len() - online) as u64);
-            sleep(CHECK_INTERVAL).await;
+            next_round(CHECK_INTERVAL).await;
         }
     }
 

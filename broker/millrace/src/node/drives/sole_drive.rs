@@ -9,7 +9,7 @@ use std::time::Duration;
 use context::NodeContext;
 use context::drives::ProbeFault;
 use runtime::task::{self, Class};
-use runtime::time::sleep;
+use runtime::time::next_round;
 
 use super::probe::DriveProbe;
 
@@ -23,7 +23,7 @@ pub(in crate::node) async fn watch_sole_drive(node: Arc<NodeContext>) -> io::Res
             match probe.fault() {
                 Some(ProbeFault::Gone(path)) => break path,
                 // Health reports the error. The node stops if it fails the WAL's writes too.
-                Some(ProbeFault::Error(_)) | None => sleep(POLL_INTERVAL).await,
+                Some(ProbeFault::Error(_)) | None => next_round(POLL_INTERVAL).await,
             }
         };
         node.fail(format!(

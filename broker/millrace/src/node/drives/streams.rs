@@ -20,7 +20,7 @@ use replica::RecoveredStream;
 use runtime::Mutant;
 use runtime::fs::{self, EqualizeError, Mirror, MountedMirror};
 use runtime::task::{self, Class};
-use runtime::time::{Instant, sleep};
+use runtime::time::{Instant, next_round};
 
 use super::copy_choice::{CopyChoice, Superseded, check_superseded};
 use super::inspection::is_shortage;
@@ -232,7 +232,7 @@ impl WalCopies {
     async fn run_loop(self) {
         let (mut settled, mut not_before) = (None, Instant::now());
         loop {
-            sleep(POLL_INTERVAL).await;
+            next_round(POLL_INTERVAL).await;
             let current = self.mirror.copies();
             // The monitor misses a copy that was still being made when its drive failed.
             for drive in self.node.drives.listed().iter().filter(|drive| !drive.is_online()) {
