@@ -13,12 +13,12 @@ use metadata::{
     Image, METADATA_GROUP, METADATA_SHARD, NodeId, RaftGroupId, class_of, node_of, replica_of,
 };
 use raft_group::{
-    Message, MessageBatch, RaftOptions, ReplicaId, StepError, Transport, decode_messages,
-    is_progress,
+    FlushPolicy, Message, MessageBatch, RaftOptions, ReplicaId, StepError, Transport,
+    decode_messages, is_progress,
 };
 use replica::{Follower, LeaderTracker, Raft};
 use rpc::{BadMessage, Body, Lane, PeerId};
-use runtime::time::{Instant, sleep};
+use runtime::time::{Instant, next_round};
 
 use crate::entry_admission::EntryAdmission;
 use crate::health::Prober;
@@ -28,10 +28,10 @@ use crate::metadata_writer::MetadataWriter;
 use crate::peers::Peers;
 use crate::quorum::QuorumMonitor;
 
-/// Sends Raft messages, one frame per connection and iteration of the commit loop.
+/// Sends Raft messages, at most one frame per connection and iteration of the commit loop.
 pub struct PeerTransport {
     peers: Weak<Peers>,
-    batches: BTreeMap<(PeerId, Lane), MessageBatch>,
+    batches: BTreeMap<(PeerId, Lane), (MessageBatch, FlushPolicy)>,
 }
 
 impl PeerTransport {
@@ -51,8 +51,9 @@ impl Transport for PeerTransport {
             TopicClass::Standard => Lane::Standard,
             TopicClass::Latency => Lane::Latency,
         };
-        let batch = self.batches.entry((peer, lane)).or_default();
+        let (batch, policy) = self.batches.entry((peer, lane)).or_default();
         batch.push(group, &message);
+        policy.note(&message);
         if batch.is_full() {
             send_batch(connections, peer, lane, batch);
         }
@@ -61,8 +62,8 @@ impl Transport for PeerTransport {
     fn flush(&mut self) {
         let Some(peers) = self.peers.upgrade() else { return };
         let Some(connections) = peers.connections() else { return };
-        for ((peer, lane), batch) in &mut self.batches {
-            if !batch.is_empty() {
+        for ((peer, lane), (batch, policy)) in &mut self.batches {
+            if policy.take_due() && !batch.is_empty() {
                 send_batch(connections, *peer, *lane, batch);
             }
         }
@@ -150,7 +151,7 @@ impl RaftReceiver {
     pub async fn run_tick_loop(self: Rc<Self>, election_timeout: Duration) {
         let tick = RaftOptions::tick_interval(election_timeout);
         loop {
-            sleep(tick).await;
+            next_round(tick).await;
             for group in self.raft.tick() {
                 self.leadership.wake_fetches(group);
             }
