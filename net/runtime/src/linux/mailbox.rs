@@ -13,6 +13,8 @@ use std::task::{Poll, Waker};
 use super::queue::{Queue, Taken};
 use crate::shards::ShardId;
 
+/// Aligned to a pair of cache lines, so that messages to one shard do not slow down its neighbours.
+#[repr(align(128))]
 struct Inbox<M> {
     queue: Queue<(ShardId, M)>,
     /// Messages taken from the queue and not yet returned. Only the receiver locks it.
