@@ -43,6 +43,8 @@ pub(super) struct Realtime {
     penalty: Cell<u32>,
     /// The start of this window, and the thread's CPU time at that point.
     window: Cell<(u64, u64)>,
+    /// How long the thread has slept in this window.
+    slept_ns: Cell<u64>,
     raised: Cell<bool>,
     woke_ns: Cell<u64>,
     set: fn(u8) -> io::Result<()>,
@@ -71,7 +73,8 @@ impl Realtime {
     ) -> Realtime {
         let (penalty, raised) = (Cell::new(0), Cell::new(false));
         let (window, woke_ns) = (Cell::new((0, 0)), Cell::new(0));
-        Realtime { priority, always, penalty, window, raised, woke_ns, set, cpu_ns }
+        let slept_ns = Cell::new(0);
+        Realtime { priority, always, penalty, window, slept_ns, raised, woke_ns, set, cpu_ns }
     }
 
     /// The thread's priority after a sleep; 0 while its CPU use is high.
@@ -87,6 +90,7 @@ impl Realtime {
     /// Records that the thread was parked from `since_ns` to `now_ns`.
     pub fn parked(&self, since_ns: u64, now_ns: u64) {
         if now_ns - since_ns >= SLEEP_NS {
+            self.slept_ns.update(|slept_ns| slept_ns + (now_ns - since_ns));
             self.measure(now_ns);
             self.woke_ns.set(now_ns);
             self.put(self.is_light());
@@ -116,7 +120,14 @@ impl Realtime {
         if self.always || self.priority == 0 || passed < WINDOW_NS {
             return false;
         }
+        // The window of a thread that mostly sleeps lasts longer, which saves the system call.
+        let awake_ns = passed.saturating_sub(self.slept_ns.get());
+        if self.is_light() && awake_ns * 100 < WINDOW_NS * SHARE_MAX_PERCENT {
+            return false;
+        }
+
         let used = (self.cpu_ns)();
+        self.slept_ns.set(0);
         self.window.set((now_ns, used));
         let used_more = |percent| (used - before) * 100 > passed * percent;
         self.penalty.update(|penalty| match penalty {
@@ -236,6 +247,19 @@ mod tests {
             window(&realtime, (1_000 + nth) * WINDOW_NS, 15);
         }
         assert_eq!(REQUESTED.take(), [7], "however long that went on");
+    }
+
+    #[test]
+    fn an_idle_shard_rarely_reads_its_cpu_time_and_still_leaves_the_class_under_load() {
+        let realtime = thread_of(7, false);
+        let awake_ns = WINDOW_NS / 1_000;
+        (0..100).for_each(|nth| realtime.parked(nth * WINDOW_NS + awake_ns, (nth + 1) * WINDOW_NS));
+        assert_eq!(realtime.window.get(), (0, 0));
+        assert_eq!(REQUESTED.take(), [7]);
+
+        window(&realtime, 101 * WINDOW_NS, 60);
+        window(&realtime, 102 * WINDOW_NS, 60);
+        assert_eq!(REQUESTED.take(), [0]);
     }
 
     #[test]
