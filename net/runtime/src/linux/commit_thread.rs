@@ -43,6 +43,11 @@ const EXAMINED_NS_MIN: u64 = 2_000_000;
 /// It is also read after this many requests, so that their short waits do not add up.
 const UNEXAMINED_MAX: usize = 32;
 
+thread_local! {
+    /// The shard has slept in a write, which its stall detector has yet to account for.
+    pub(super) static HAS_WRITTEN_INLINE: Cell<bool> = const { Cell::new(false) };
+}
+
 pub(super) struct CommitThread {
     requests: Sender<Request>,
     /// Moving average of the latency of small writes; starts high because it is unknown.
@@ -135,6 +140,7 @@ impl CommitThread {
         let begin = now_ns();
         let result = write_all(fd, pos, bufs);
         let took_ns = now_ns() - begin;
+        HAS_WRITTEN_INLINE.set(true);
         self.record_latency(took_ns);
         result.map(|()| Duration::from_nanos(took_ns))
     }

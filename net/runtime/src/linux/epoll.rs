@@ -10,6 +10,7 @@ use std::io;
 use std::os::fd::{AsRawFd, FromRawFd, OwnedFd, RawFd};
 use std::rc::Rc;
 
+use super::reactor::WaitEnd;
 use super::socket::cvt;
 use super::time::now_ns;
 use super::watch::Watch;
@@ -53,8 +54,8 @@ impl Epoll {
         now_ns().saturating_sub(self.polled_ns.get())
     }
 
-    /// Wakes the waiters of ready descriptors, waiting up to `wait_ns` for one. True if any was.
-    pub fn turn(&self, wait_ns: u64) -> bool {
+    /// Wakes the waiters of ready descriptors, waiting up to `wait_ns` for one.
+    pub fn turn(&self, wait_ns: u64) -> WaitEnd {
         let timeout_ms = match wait_ns {
             0 => 0,
             1..COARSE_WAIT_NS_MIN => {
@@ -77,7 +78,7 @@ impl Epoll {
         let count = match count {
             Ok(count) => count as usize,
             // Also after SIGSTOP and SIGCONT, without any handler.
-            Err(e) if e.kind() == io::ErrorKind::Interrupted => 0,
+            Err(e) if e.kind() == io::ErrorKind::Interrupted => return WaitEnd::Interrupted,
             Err(e) => panic!("epoll_wait failed: {e}"),
         };
         // Waking only queues a task, so the table does not change meanwhile.
@@ -90,7 +91,7 @@ impl Epoll {
                 }
             }
         }
-        count > 0
+        if count > 0 { WaitEnd::Event } else { WaitEnd::Timeout }
     }
 
     /// `epoll_pwait2` would save this call, but hosts that lack io_uring often lack it too.

@@ -23,6 +23,7 @@ use super::run_queues::{Cause, Phase, RunQueues, Running};
 use super::shard::Shard;
 use super::shared_streams::SharedStreams;
 use super::stall_detector::StallDetector;
+use super::thread_usage::ThisThread;
 use super::time::now_ns;
 use super::timers::Timers;
 use crate::load::{ACTIVITY, Load};
@@ -57,7 +58,7 @@ pub(super) struct Executor {
     polled_since: Cell<u64>,
     /// How long the running task ignores pending events.
     run_ns_min: Cell<u64>,
-    stalls: RefCell<StallDetector>,
+    stalls: RefCell<StallDetector<ThisThread>>,
     load: Arc<Load>,
 }
 
@@ -165,7 +166,7 @@ impl Executor {
             realtime: Realtime::of_this_thread(realtime_priority, is_required)?,
             polled_since: Cell::new(0),
             run_ns_min: Cell::new(0),
-            stalls: RefCell::new(StallDetector::new(Load::current())),
+            stalls: RefCell::new(StallDetector::new(Load::current(), ThisThread::new())),
             load: Load::current(),
         })
     }
@@ -398,10 +399,11 @@ impl Executor {
         fence(Ordering::SeqCst);
         if self.remote.woken.is_empty() && !self.has_ready() && self.shared_streams.prepare_sleep()
         {
+            now = self.stalls.borrow_mut().prepare_sleep();
             let timeout_ns = self.timers.next_ns().saturating_sub(now).clamp(1, SLEEP_MAX_NS);
-            reactor.wait(timeout_ns);
+            let end = reactor.wait(timeout_ns);
             let woke = now_ns();
-            self.stalls.borrow_mut().resume(woke, timeout_ns);
+            self.stalls.borrow_mut().resume(woke, timeout_ns, end);
             self.realtime.parked(now, woke);
         }
         self.remote.parked.store(false, Ordering::Relaxed);

@@ -17,6 +17,17 @@ pub(super) enum Reactor {
     Epoll(Epoll),
 }
 
+/// Why a wait ended.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum WaitEnd {
+    /// Events were pending before the wait.
+    Pending,
+    Event,
+    Timeout,
+    /// A signal, such as one that stopped the process, or no known reason.
+    Interrupted,
+}
+
 /// A descriptor that is being watched; pass it to [`Reactor::unwatch`] before closing that.
 pub(super) struct Poller {
     pub watch: Rc<Watch>,
@@ -58,15 +69,15 @@ impl Reactor {
                 }
                 has_events
             }
-            Reactor::Epoll(epoll) => epoll.turn(0),
+            Reactor::Epoll(epoll) => epoll.turn(0) == WaitEnd::Event,
         }
     }
 
     /// Waits up to `wait_ns` for an event, and delivers it.
-    pub fn wait(&self, wait_ns: u64) {
+    pub fn wait(&self, wait_ns: u64) -> WaitEnd {
         match self {
             Reactor::IoUring(ring) => ring.turn(wait_ns),
-            Reactor::Epoll(epoll) => drop(epoll.turn(wait_ns)),
+            Reactor::Epoll(epoll) => epoll.turn(wait_ns),
         }
     }
 

@@ -11,6 +11,7 @@ use std::task::{Context, Poll};
 use io_uring::{IoUring, cqueue, opcode, types};
 
 use super::super::affinity;
+use super::super::reactor::WaitEnd;
 use super::{COMPLETIONS, Kept, Operation, Ring, SUBMISSIONS, Slot, Watch};
 
 /// Marks entries whose completion is ignored.
@@ -73,7 +74,8 @@ impl Ring {
     }
 
     /// Submits entries and runs deferred completions, waiting for one if `wait_ns` is not zero.
-    pub fn turn(&self, wait_ns: u64) {
+    pub fn turn(&self, wait_ns: u64) -> WaitEnd {
+        let was_pending = self.has_completions();
         let uring = self.uring.borrow();
         let time = types::Timespec::from(std::time::Duration::from_nanos(wait_ns));
         let args = types::SubmitArgs::new().timespec(&time);
@@ -87,11 +89,20 @@ impl Ring {
                 uring.submitter().enter::<libc::sigset_t>(to_submit, 0, ENTER_GETEVENTS, None)
             }
         };
-        if let Err(e) = turned {
-            super::handle_enter_error(&e);
-        }
         drop(uring);
+
+        let end = match turned {
+            Ok(_) if self.uring.borrow_mut().completion().is_empty() => WaitEnd::Interrupted,
+            Ok(_) if was_pending => WaitEnd::Pending,
+            Ok(_) => WaitEnd::Event,
+            Err(e) if e.raw_os_error() == Some(libc::ETIME) => WaitEnd::Timeout,
+            Err(e) => {
+                super::handle_enter_error(&e);
+                WaitEnd::Interrupted
+            }
+        };
         self.collect();
+        end
     }
 
     /// Polls a descriptor for readability until [`Ring::unwatch`]; returns the watch and its slot.

@@ -1,11 +1,58 @@
 //! What the kernel has counted for the calling thread, and the causes of a pause that follow from it.
 
+use std::sync::Arc;
 use std::time::Duration;
 
-use crate::recorder::{Cause, Times};
+use super::run_queue_clock::RunQueueClock;
+use crate::load::Load;
+use crate::recorder::{self, Cause, Span, Times};
 
 /// The cost of a page fault. The kernel does not measure it, apart from its samples of system time.
 const FAULT_NS: u64 = 2_000;
+
+/// The kernel's counters of one thread. Each method but `now_ns` makes one system call.
+pub(super) trait Counters {
+    fn now_ns(&self) -> u64;
+    fn cpu_ns(&self) -> u64;
+    fn queued_ns(&self) -> u64;
+    /// Reads all but `queued_ns`. `cpu_ns` may be as old as the thread's last sleep.
+    fn usage(&self) -> Usage;
+    fn last_stop(&self) -> Span;
+}
+
+/// The counters of the thread that creates it.
+pub(super) struct ThisThread {
+    load: Arc<Load>,
+    run_queue: RunQueueClock,
+}
+
+impl ThisThread {
+    pub fn new() -> ThisThread {
+        ThisThread { load: Load::current(), run_queue: RunQueueClock::of_this_thread() }
+    }
+}
+
+impl Counters for ThisThread {
+    fn now_ns(&self) -> u64 {
+        super::time::now_ns()
+    }
+
+    fn cpu_ns(&self) -> u64 {
+        self.load.cpu_ns()
+    }
+
+    fn queued_ns(&self) -> u64 {
+        self.run_queue.read_ns()
+    }
+
+    fn usage(&self) -> Usage {
+        Usage::read()
+    }
+
+    fn last_stop(&self) -> Span {
+        recorder::last_stop()
+    }
+}
 
 /// Totals since the thread began.
 #[derive(Clone, Copy, Default)]
@@ -13,16 +60,15 @@ pub(super) struct Usage {
     pub cpu_ns: u64,
     /// The time for which the thread was ready to run; see `run_queue_clock.rs`.
     pub queued_ns: u64,
-    system_ns: u64,
-    faults: u64,
-    major_faults: u64,
-    sleeps: u64,
-    preemptions: u64,
+    pub system_ns: u64,
+    pub faults: u64,
+    pub major_faults: u64,
+    pub sleeps: u64,
+    pub preemptions: u64,
 }
 
 impl Usage {
-    /// Reads all but `queued_ns`. `cpu_ns` may be as old as the thread's last sleep.
-    pub fn read() -> Usage {
+    fn read() -> Usage {
         // SAFETY: an all-zero value is valid, and the call only writes to it.
         let usage = unsafe {
             let mut usage: libc::rusage = std::mem::zeroed();

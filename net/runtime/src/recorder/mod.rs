@@ -15,6 +15,6 @@ mod timeline;
 pub use causes::{Cause, Times};
 pub use entries::{Awaited, Event, EventKind, Produce, Span};
 pub use history::Excerpt;
-pub use shard::{Timer, excerpt, record, record_produce, record_writer_delay, slow_span};
+pub use shard::{Timer, excerpt, is_idle, record, record_produce, record_writer_delay, slow_span};
 #[cfg(not(simulation))]
 pub use stops::{detect_stops, last_stop};

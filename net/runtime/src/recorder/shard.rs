@@ -9,8 +9,11 @@ use crate::time::Instant;
 
 /// Shorter events explain too little of a slow produce.
 const EVENT_MIN: Duration = Duration::from_micros(250);
+/// A shard is idle once it has had no produce and no write for this long.
+const IDLE_AFTER: Duration = Duration::from_secs(10);
 
 thread_local! {
+    static IDLE_AT: Cell<Instant> = const { Cell::new(Instant::from_nanos(0)) };
     static HISTORY: RefCell<History> = RefCell::default();
     /// A pause during which the requests that are read now may have arrived.
     static LAST_PAUSE: Cell<Option<Span>> = const { Cell::new(None) };
@@ -22,6 +25,11 @@ thread_local! {
 /// the more other work the shard has to do first.
 fn follows(pause: Span, time: Instant) -> bool {
     time - pause.end <= EVENT_MIN + pause.duration() / 8
+}
+
+/// Whether no record has passed this shard lately, so that a pause is unlikely to delay one.
+pub fn is_idle(now: Instant) -> bool {
+    now >= IDLE_AT.get()
 }
 
 /// Records an event that has just ended, unless it was short. Returns it with its final causes.
@@ -49,6 +57,8 @@ pub fn record_writer_delay(delay: Span) {
 /// waited in its socket for all of it.
 #[inline]
 pub fn slow_span(received: Instant, topic: &[u8; 16]) -> Option<Span> {
+    IDLE_AT.set(received + IDLE_AFTER);
+
     let pause = LAST_PAUSE.get().filter(|pause| claim(*pause, received, topic));
     let start = pause.map_or(received, |pause| pause.start.min(received));
     let span = Span { start, end: Instant::recent().max(received) };
@@ -83,7 +93,9 @@ pub struct Timer(EventKind, &'static str, Instant);
 impl Timer {
     /// Starts a wait for a drive.
     pub fn drive(activity: &'static str) -> Timer {
-        Timer(EventKind::Drive, activity, Instant::now())
+        let now = Instant::now();
+        IDLE_AT.set(now + IDLE_AFTER);
+        Timer(EventKind::Drive, activity, now)
     }
 
     /// Starts background work.
