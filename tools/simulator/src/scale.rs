@@ -4,6 +4,9 @@
 //! returned, the leader of the metadata group. A message is one write to a socket between two nodes,
 //! which may carry several frames. Memory is the growth of this process without the simulated disks.
 
+#[cfg(test)]
+mod idle;
+
 use crate::shared::topic_name;
 use crate::wire::Connection;
 use millrace::node::NodeContext;
@@ -108,12 +111,8 @@ pub fn run(seed: u64, size: Size) -> ExitCode {
 }
 
 fn count(seed: u64, size: Size) -> Result<Counts, String> {
-    let world = World::new(WorldOptions { steps_max: u64::MAX, ..WorldOptions::new(seed) });
-    let add = |index| world.add_node(&format!("node{index}"), DiskFaults::default());
-    let nodes: Vec<_> = (0..size.nodes).map(add).collect();
-    let contexts = RefCell::new(vec![None; nodes.len()]);
-    let cluster = Cluster { world: world.clone(), size, nodes, contexts };
-    world.run(async move { cluster.measure().await })
+    let cluster = Cluster::new(seed, size);
+    cluster.world.clone().run(async move { cluster.measure().await })
 }
 
 fn resident_bytes() -> u64 {
@@ -132,10 +131,22 @@ fn held_bytes(disk: &Disk) -> u64 {
 }
 
 impl Cluster {
+    fn new(seed: u64, size: Size) -> Cluster {
+        let world = World::new(WorldOptions { steps_max: u64::MAX, ..WorldOptions::new(seed) });
+        let add = |index| world.add_node(&format!("node{index}"), DiskFaults::default());
+        let nodes: Vec<_> = (0..size.nodes).map(add).collect();
+        let contexts = RefCell::new(vec![None; nodes.len()]);
+        Cluster { world, size, nodes, contexts }
+    }
+
+    async fn form(&self) -> Result<(), String> {
+        (0..self.nodes.len()).for_each(|index| self.start(index));
+        self.wait_until("the cluster has formed", || self.is_complete()).await
+    }
+
     async fn measure(&self) -> Result<Counts, String> {
         let resident_before = resident_bytes();
-        (0..self.nodes.len()).for_each(|index| self.start(index));
-        self.wait_until("the cluster has formed", || self.is_complete()).await?;
+        self.form().await?;
         self.create_topics().await?;
         self.wait_until("all groups have leaders", || self.has_leaders(None)).await?;
         sleep(SETTLE_TIME).await;
