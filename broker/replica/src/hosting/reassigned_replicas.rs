@@ -314,7 +314,7 @@ impl ReassignedReplicas {
         let reason = RenameReason::deletion(ExpiredReplica);
         if partition.is_offline() {
             self.spills.skip(partition, start, reason);
-            partition.state.borrow_mut().advance_log_start(start);
+            partition.change_offsets(|state| state.advance_log_start(start));
             partition.log.delete_before(start);
             return Ok(partition.clone());
         }

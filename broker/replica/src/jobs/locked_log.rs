@@ -73,7 +73,8 @@ impl LockedLog<'_> {
             let headers = headers.iter().take_while(|batch| batch.last_offset() < end);
             let written = headers.zip(batches.iter().map(|batch| &batch[..]));
             let now_ms = producers.clock_ms();
-            let freed = partition.state.borrow_mut().commit_stored(written, aborted, end, now_ms);
+            let freed = partition
+                .change_offsets(|state| state.commit_stored(written, aborted, end, now_ms));
             producers.bound_copied_producers(partition);
             partition.tail.shrank(freed);
             backlog.schedule_checkpoint();
@@ -101,7 +102,8 @@ impl LockedLog<'_> {
             partition.log.append_missing(gap.base_offset..end).await?;
             partition.check_owned()?;
             let (written, now_ms) = ([(gap, &[][..])], wall_clock_ms());
-            let freed = partition.state.borrow_mut().commit_stored(written, &[], end, now_ms);
+            let freed =
+                partition.change_offsets(|state| state.commit_stored(written, &[], end, now_ms));
             partition.tail.shrank(freed);
             self.parts.backlog.schedule_checkpoint();
             Ok(true)

@@ -146,8 +146,9 @@ impl OfflineLog {
     /// directory alone. A checkpoint must come before they reopen.
     pub fn restart_on(&self, drive: DriveLease, proof: &dyn Obsolete) -> Result<(), LogError> {
         self.spill()?;
-        let (Partition { log, state, .. }, restart_at) = (&*self.partition, proof.end_offset());
-        state.borrow_mut().advance_log_start(restart_at);
+        let log = &self.partition.log;
+        let restart_at = proof.end_offset();
+        self.partition.change_offsets(|state| state.advance_log_start(restart_at));
         log.delete_before(restart_at);
         log.discard_until(restart_at);
         self.partition.assign_drive(drive);

@@ -138,11 +138,26 @@ impl Partition {
             && read.is_ok_and(|read| BatchHeader::parse(&read.bytes).is_ok_and(|it| it == *batch))
     }
 
+    /// Applies an event that may change offsets without a Raft entry, and notifies the fetches if it
+    /// does. They repeat the offsets of a partition until they are notified.
+    pub(crate) fn change_offsets<T>(&self, event: impl FnOnce(&mut PartitionState) -> T) -> T {
+        let reported = |state: &PartitionState| {
+            [state.earliest_offset(), state.last_stable_offset(), state.high_watermark()]
+        };
+        let mut state = self.state.borrow_mut();
+        let before = reported(&state);
+
+        let result = event(&mut state);
+        if reported(&state) != before {
+            self.wake(Wake::Fetches);
+        }
+        result
+    }
+
     /// Advances the log start offset, at most to the high watermark. Returns whether it moved.
     pub fn delete_records(&self, proof: &dyn Obsolete) -> bool {
-        let mut state = self.state.borrow_mut();
-        let has_moved = state.advance_log_start(proof.end_offset());
-        self.log.delete_before(state.log_start_offset());
+        let has_moved = self.change_offsets(|state| state.advance_log_start(proof.end_offset()));
+        self.log.delete_before(self.state().log_start_offset());
         has_moved
     }
 
@@ -160,7 +175,7 @@ impl Partition {
 
     /// Adopts the producers of the replica that this one has copied up to `end`.
     pub fn adopt_producers(&self, end: i64, producers: ProducerStates) {
-        self.state.borrow_mut().adopt_producers(end, producers);
+        self.change_offsets(|state| state.adopt_producers(end, producers));
     }
 
     /// See [`PartitionState::advance_purge`].
@@ -175,7 +190,7 @@ impl Partition {
 
     /// See [`PartitionState::change_cold_log`].
     pub fn change_cold_log<C: ColdLog + Default, T>(&self, event: impl FnOnce(&mut C) -> T) -> T {
-        self.state.borrow_mut().change_cold_log(event)
+        self.change_offsets(|state| state.change_cold_log(event))
     }
 
     /// Adopts the start offset of the partition's log, which a checkpoint or missing files may have
@@ -185,14 +200,14 @@ impl Partition {
             return;
         }
         let start = self.log.log_start_offset();
-        let mut state = self.state.borrow_mut();
-        if start > state.log_start_offset() {
-            state.advance_log_start(start);
-        }
-        // Segments have no gaps: deleted batches that are not flushed yet must still be written.
-        let flushed = start.min(state.flushed_end());
-        let freed = state.trim_cache(flushed);
-        drop(state);
+        let freed = self.change_offsets(|state| {
+            if start > state.log_start_offset() {
+                state.advance_log_start(start);
+            }
+            // Segments have no gaps: deleted batches that are not flushed yet must still be written.
+            let flushed = start.min(state.flushed_end());
+            state.trim_cache(flushed)
+        });
         self.tail.shrank(freed);
     }
 

@@ -243,3 +243,24 @@ fn a_fetch_loads_its_partitions_together_if_they_fit_its_response() {
         assert_eq!(read(&bench, 2, MIB, false).await, [Ok(bytes), Ok(bytes)]);
     });
 }
+
+#[test]
+fn a_subscription_learns_of_offsets_that_change_without_a_raft_entry() {
+    on_a_shard(|bench| async move {
+        let partition = bench.shard.partitions.get(ID).unwrap();
+        let mut subscription = bench.shard.subscriptions.open();
+        let handle = subscription.extend_to([].into_iter());
+
+        bench.shard.subscriptions.subscribe(&handle, [ID]);
+        store(&bench, transactional_batch(), true).await;
+        assert_eq!(subscription.take_changes()[..], [ID], "copied batches");
+
+        bench.shard.subscriptions.subscribe(&handle, [ID]);
+        partition.follow_log_start();
+        assert!(subscription.take_changes().is_empty(), "nothing has changed");
+
+        log_of(&partition).delete_before(1);
+        partition.follow_log_start();
+        assert_eq!(subscription.take_changes()[..], [ID], "retention");
+    });
+}

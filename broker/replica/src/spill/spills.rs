@@ -218,7 +218,7 @@ impl Spills {
 
     /// Like [`Spills::skip_to`], with the reason for which the old spill log is renamed.
     pub(crate) fn skip(&self, partition: &Partition, offset: i64, reason: RenameReason) {
-        let skipped = partition.state.borrow_mut().skip_to(offset);
+        let skipped = partition.change_offsets(|state| state.skip_to(offset));
         if let Some(freed) = skipped {
             self.tail.shrank(freed);
             self.replace(partition, offset, reason);
