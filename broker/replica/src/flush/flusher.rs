@@ -169,9 +169,9 @@ impl Flusher {
         Ok(())
     }
 
-    /// Flushes a partition up to its last referenced batch, and syncs its log. Returns the offset
-    /// up to which the flush continues: at most the high watermark at the call, and 0 if the replica
-    /// has gone offline.
+    /// Flushes a partition up to its last referenced batch, and includes that batch in its log's
+    /// synced state. Returns the offset up to which the flush continues: at most the high watermark
+    /// at the call, and 0 if the replica has gone offline.
     async fn flush_extents(
         &self,
         lock: &MaintenanceLock,
@@ -197,7 +197,11 @@ impl Flusher {
         let stored = async {
             let log = partition.flush_log();
             log.append(&batches, &aborted).await?;
-            log.sync().await
+            // A spill log whose drive fails is kept only if nothing of it is left to sync.
+            match partition.is_offline() {
+                true => log.sync().await.map(drop),
+                false => log.sync_batches().await,
+            }
         };
         // Boxed to keep the future of every flush small.
         if let Err(error) = Box::pin(stored).await {

@@ -133,11 +133,16 @@ impl Log {
     ) -> Result<(), LogError> {
         let before = self.state().active;
         let position = u64::from(before.log_bytes);
-        let mut bufs = std::mem::take(&mut plan.bufs);
-        if self.inner.borrow().extents.are_in_file() {
-            bufs.clear();
+        if self.inner.borrow().extents.are_synced() {
+            self.dir.update_dirty(|dirty| dirty.mark_durable_append(before.base_offset));
+        } else {
+            let mut bufs = std::mem::take(&mut plan.bufs);
+            if self.inner.borrow().extents.are_in_file() {
+                bufs.clear();
+            }
+            self.dir.write(before.base_offset, FileKind::Log, position, bufs).await?;
         }
-        self.dir.write(before.base_offset, FileKind::Log, position, bufs).await?;
+
         let bytes_min = self.dir.store.extent_batch_bytes_min.get().unwrap_or(usize::MAX);
         let may_be_extents = self.inner.borrow().extents.end_offset().is_some()
             || batches.iter().any(|batch| batch.len() >= bytes_min);

@@ -1,7 +1,8 @@
 //! Extents: batches that are written and synced past the end of a log, before they are committed.
 //!
 //! The log's state does not include them, so no reader, index or checkpoint sees them. Once they
-//! are committed, [`Log::append`] takes them like any other batches and skips only the write.
+//! are committed, [`Log::append`] takes them like any other batches, but they are neither written
+//! nor synced again.
 //!
 //! Invariants, for as long as a log has bytes ahead of its end ([`WrittenAhead`]):
 //! - They follow the log without a gap. Those that are committed are appended next.
@@ -55,6 +56,8 @@ struct WrittenAhead {
     end_offset: i64,
     /// False if the file may lack the batches, so that appends must write them.
     is_in_file: bool,
+    /// This process has synced the file with the batches, and has had no reason to distrust it since.
+    is_synced: bool,
     /// False if `log_bytes` is only an upper bound. No extent can follow then.
     is_exact: bool,
     uncommitted: Option<UncommittedExtents>,
@@ -172,7 +175,8 @@ impl Log {
             let own = UncommittedExtents { base_offset, leader_epoch };
             let uncommitted = before.uncommitted.or(Some(own));
             let mut inner = self.inner.borrow_mut();
-            inner.extents.ahead = Some(Box::new(WrittenAhead { uncommitted, ..end }));
+            inner.extents.ahead =
+                Some(Box::new(WrittenAhead { uncommitted, is_synced: true, ..end }));
             inner.extents.has_discarded = had_discarded;
         }
         Ok(is_kept)
@@ -204,6 +208,7 @@ impl Log {
         let is_replica = Mutant::ReplicaExtentNotSynced.is_on() && self.config().has_replicas;
         if !Mutant::ExtentNotSynced.is_on() && !is_replica {
             file.sync_data().await.map_err(|error| self.dir.fail(&path, &error))?;
+            self.dir.update_dirty(|dirty| dirty.segment_synced(segment));
         }
         if !self.inner.borrow().extents.is_name_synced {
             self.dir.sync_new_names().await?;
@@ -281,7 +286,14 @@ pub async fn read_extent(dir: &Path, at: SegmentPosition, bytes: usize) -> Resul
 
 impl WrittenAhead {
     fn of_log(active: ActiveState, end_offset: i64) -> WrittenAhead {
-        WrittenAhead { active, end_offset, is_in_file: true, is_exact: true, uncommitted: None }
+        WrittenAhead {
+            active,
+            end_offset,
+            is_in_file: true,
+            is_synced: false,
+            is_exact: true,
+            uncommitted: None,
+        }
     }
 
     /// The end after these batches; `None` if one of them belongs into the next segment.
@@ -334,9 +346,15 @@ impl Extents {
         self.ahead.as_ref().is_some_and(|ahead| ahead.is_in_file)
     }
 
+    /// Whether the next batches need neither a write nor a sync.
+    pub fn are_synced(&self) -> bool {
+        self.ahead.as_ref().is_some_and(|ahead| ahead.is_in_file && ahead.is_synced)
+    }
+
     /// Takes note of the size of the segment's file. Returns the size up to which it must be kept.
     pub fn reconcile(&mut self, found_bytes: u64) -> Option<u64> {
         let ahead = self.ahead.as_mut()?;
+        ahead.is_synced = false;
         ahead.is_in_file &= found_bytes >= ahead.active.log_bytes.into();
         Some(ahead.active.log_bytes.into())
     }

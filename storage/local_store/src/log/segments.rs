@@ -22,8 +22,8 @@ use super::segment_scan::SegmentScan;
 use super::state::{ActiveState, LogState};
 use super::time_index::TimestampOffset;
 
-/// A sync leaves the index entries of fewer bytes of batches in memory. After a crash, the log's
-/// first write reads those batches again.
+/// A checkpoint leaves the index entries of fewer bytes of batches in memory. After a crash, the
+/// log's first write reads those batches again.
 const UNINDEXED_BYTES_MAX: u32 = 1 << 20;
 
 /// What is known about the largest timestamp of a closed segment.
@@ -147,12 +147,17 @@ impl Segments {
         }
     }
 
-    /// Whether a sync must write the pending index bytes. The first entry is due at once, so that a
-    /// missing file shows. Aborts are too, because the last batches alone do not yield their entries.
+    /// Whether a checkpoint must write the pending index bytes. The first entry is due at once, so
+    /// that a missing file shows.
     pub fn are_indexes_due(&self) -> bool {
         let is_lagging = self.written_position < self.required_position.max(1)
             || self.state.active.log_bytes - self.written_position >= UNINDEXED_BYTES_MAX;
-        !self.pending.txn_index.is_empty() || (is_lagging && !self.pending.is_empty())
+        self.has_pending_aborts() || (is_lagging && !self.pending.is_empty())
+    }
+
+    /// Every sync must write these entries, because the last batches alone do not yield them.
+    pub fn has_pending_aborts(&self) -> bool {
+        !self.pending.txn_index.is_empty()
     }
 
     /// Makes the index entries due, up to the first one after the present batches.

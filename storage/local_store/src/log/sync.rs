@@ -19,6 +19,7 @@ use super::file_check::verify_active_segment;
 use super::file_names::{FileKind, LEADER_EPOCH_CHECKPOINT};
 use super::partition_log::Log;
 use super::producers::Rebuild;
+use super::segments::Segments;
 use super::state::LogState;
 
 /// A log's writes that are not synced yet.
@@ -43,6 +44,21 @@ impl Log {
     /// written since its last sync costs nothing. After a failed sync ([`LogError::Failed`]) the
     /// log rejects writes until it is taken offline and reopened.
     pub fn sync(&self) -> LocalBoxFuture<'_, Result<LogState, LogError>> {
+        self.sync_with(Segments::are_indexes_due)
+    }
+
+    /// Advances [`Log::synced_state`] over everything appended so far, and leaves the offset index
+    /// and the time index to the next [`Log::sync`]. After extents alone, that syncs no file.
+    pub async fn sync_batches(&self) -> Result<(), LogError> {
+        self.sync_with(Segments::has_pending_aborts).await?;
+        // If the write of an extent has failed the log meanwhile, the state has not advanced.
+        self.dir.check()
+    }
+
+    fn sync_with(
+        &self,
+        writes_indexes: fn(&Segments) -> bool,
+    ) -> LocalBoxFuture<'_, Result<LogState, LogError>> {
         Box::pin(async move {
             let unsynced = {
                 let _permit = self.lock().await?;
@@ -50,13 +66,13 @@ impl Log {
                     return Ok(Unsynced::of(self).made_durable());
                 }
                 verify_active_segment(&self.dir, self.state().active).await?;
-                if self.inner.borrow().segments.are_indexes_due() {
+                if writes_indexes(&self.inner.borrow().segments) {
                     self.flush_indexes().await?;
                 }
                 self.write_epochs().await?;
                 Unsynced::of(self)
             };
-            for (base, kind) in unsynced.files.files() {
+            for (base, kind) in unsynced.files.files_to_sync() {
                 // The writer of an extent syncs the same descriptor, and only one of two concurrent
                 // syncs would see an error.
                 let is_active = (base, kind) == (unsynced.state.active.base_offset, FileKind::Log);
