@@ -30,6 +30,7 @@ mod router;
 mod shard_context;
 pub mod snapshot;
 mod space_plan;
+mod wal_reasons;
 
 pub use addresses::{Addresses, ListenError, host_name};
 pub use api_metrics::{ApiMetrics, ApiStats};
@@ -57,3 +58,4 @@ pub use problems::{Problem, Problems};
 pub use router::{Message, Router, ShardIds, Sharded, run_to_completion};
 pub use shard_context::{OpenedData, ShardContext};
 pub use space_plan::SpacePlan;
+pub use wal_reasons::{WalReason, WalRouteBytes};

@@ -15,7 +15,7 @@ use metadata::{Image, NodeId};
 use runtime::load::Load;
 
 use crate::snapshot::{FollowerLag, ShardStats, Snapshot, SnapshotExchange};
-use crate::{ApiMetrics, ApiStats, HistogramCounters};
+use crate::{ApiMetrics, ApiStats, HistogramCounters, WalReason, WalRouteBytes};
 
 /// A counter or gauge with a single writer, its shard.
 #[derive(Debug, Default)]
@@ -105,6 +105,8 @@ macro_rules! shard_metrics {
             pub load: OnceLock<Arc<Load>>,
             /// The latency of durable WAL writes.
             pub wal_sync: HistogramCounters,
+            /// The bytes of batches that took the WAL instead of an extent, by reason.
+            pub wal_route_bytes: WalRouteBytes,
             /// The lag of the followers of the Raft groups that the shard leads.
             pub follower_lag: Mutex<BTreeMap<NodeId, FollowerLag>>,
         }
@@ -451,6 +453,11 @@ impl NodeMetrics {
         let tables = || self.shards.iter().filter_map(|shard| shard.apis.get());
         let rows = 0..tables().next().map_or(0, |table| table.len());
         rows.map(|row| ApiStats::sum(tables().map(|table| &table[row]))).collect()
+    }
+
+    /// The bytes of batches that took the WAL for `reason`, summed over shards.
+    pub fn wal_route_bytes(&self, reason: WalReason) -> u64 {
+        self.shards.iter().map(|shard| shard.wal_route_bytes.of(reason).get()).sum()
     }
 
     /// The lag of each node that follows a Raft group led here.

@@ -120,7 +120,7 @@ fn an_extent_is_not_referred_to_while_an_earlier_sync_of_its_segment_is_about_to
         append(&log, &mut model, 0..1).await;
         log.mark_checkpointed(&log.sync().await.unwrap());
         append(&log, &mut model, 1..2).await;
-        assert!(log.accepts_extents());
+        assert_eq!(log.extent_obstacle(), None);
         node.with_disk(|disk| {
             let (path, operation) = ("*.log".to_owned(), DiskOperation::Sync);
             disk.fail(FaultRule { path, operation, error: ErrorKind::Other, times: 1 });

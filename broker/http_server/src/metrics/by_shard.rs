@@ -1,7 +1,7 @@
-//! The families of `/metrics` that are labelled with a shard, an API or a follower.
+//! The families of `/metrics` that are labelled with a shard, an API, a follower or a reason.
 
 use context::snapshot::ShardStats;
-use context::{ApiStats, NodeMetrics};
+use context::{ApiStats, NodeMetrics, WalReason};
 
 use super::exposition::{Exposition, Rows, label};
 
@@ -39,6 +39,13 @@ pub(super) fn errors(apis: &Rows<&ApiStats>) -> Rows<u64> {
         api.errors.iter().map(move |(error, count)| (format!("{labels},error=\"{error}\""), *count))
     });
     by_error.collect()
+}
+
+pub(super) fn write_wal_routes(page: &mut Exposition, metrics: &NodeMetrics) {
+    let rows: Rows<_> = WalReason::ALL.iter().map(|it| (label("reason", it.name()), *it)).collect();
+    let help = "Bytes of batches that go through the WAL instead of only to their segment; a \
+                follower counts only those that its leader wrote once";
+    page.counter("millrace_wal_route_bytes", help, &rows, |it| metrics.wal_route_bytes(*it));
 }
 
 pub(super) fn write_followers(page: &mut Exposition, metrics: &NodeMetrics) {

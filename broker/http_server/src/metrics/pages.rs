@@ -93,6 +93,7 @@ impl NativePage {
         super::by_link::write(&mut page, &snapshot.links);
         by_shard::write_apis(&mut page, &node.metrics.api_stats());
         by_shard::write_followers(&mut page, &node.metrics);
+        by_shard::write_wal_routes(&mut page, &node.metrics);
         write_identity(&mut page, node);
         health::write(&mut page, node);
         memory::write(&mut page, node);

@@ -43,6 +43,7 @@ use crate::append::queue::WaitingParts;
 use crate::append::rules::{is_rejected_by_the_log, validate};
 use crate::append::validation::Validation;
 use crate::extents::queue::ExtentQueues;
+use crate::extents::route::Route;
 use crate::format::entry;
 use crate::handles::backlog::Backlog;
 use crate::handles::disk_state::DiskState;
@@ -255,7 +256,7 @@ impl Appender {
     pub(crate) fn lacks_room(&self, partition: &Partition, part: &AppendPart) -> bool {
         let (group, durability) = {
             let (state, queues) = (partition.state.borrow(), &self.extent_queues);
-            if queues.takes(partition, &state, Some(part.records.len())) {
+            if queues.route_batch(partition, &state, part.records.len(), false) == Route::Extent {
                 return queues.is_full();
             }
             (state.group(), raft_durability(state.config()))

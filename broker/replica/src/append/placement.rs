@@ -6,6 +6,7 @@
 use std::rc::Rc;
 
 use config::{ConditionalAppend, Durability};
+use context::WalReason;
 use metadata::Offset;
 use partition::{AppendOutcome, PartitionState};
 use raft_group::{ProposeError, WindowFull};
@@ -18,6 +19,7 @@ use crate::acks::queued_acks::PENDING_INDEX;
 use crate::acks::replica_acks::ReplicaAcks;
 use crate::append::appender::{Appender, Request};
 use crate::append::condition::check_condition;
+use crate::extents::route::Route;
 use crate::format::entry;
 use crate::handles::raft::raft_durability;
 use crate::partitions::partition::Partition;
@@ -43,11 +45,12 @@ impl Placement<'_> {
         if !appender.leadership.bind_metadata(partition, state.group())? {
             return Ok(None);
         }
-        // Coordinators load their partitions early in a start, before corrupt extents are evicted.
-        let size = (request.origin != Origin::Coordinator).then_some(self.stored().len());
-        let placed = match appender.extent_queues.takes(partition, &state, size) {
-            true => self.place_in_queue(&mut state, replica_acks)?,
-            false => self.place_in_window(&mut state, replica_acks)?,
+        let queues = &appender.extent_queues;
+        let bytes = self.stored().len();
+        let is_from_coordinator = request.origin == Origin::Coordinator;
+        let placed = match queues.route_batch(partition, &state, bytes, is_from_coordinator) {
+            Route::Extent => self.place_in_queue(&mut state, replica_acks)?,
+            Route::Wal(reason) => self.place_in_window(&mut state, replica_acks, reason)?,
         };
         drop(state);
         let Appender { acknowledger, backlog, .. } = appender;
@@ -59,7 +62,12 @@ impl Placement<'_> {
         self.validated.bytes(&self.part.records)
     }
 
-    fn place_in_window(&self, state: &mut PartitionState, acks: Option<ReplicaAcks>) -> Placed {
+    fn place_in_window(
+        &self,
+        state: &mut PartitionState,
+        acks: Option<ReplicaAcks>,
+        reason: WalReason,
+    ) -> Placed {
         let durability = raft_durability(state.config());
         let mut window = match self.appender.raft.open_window(state.group(), durability) {
             Ok(window) => window,
@@ -80,6 +88,7 @@ impl Placement<'_> {
             };
             entry::append_batch(&mut window, memory, self.partition.id, self.stored(), stamp)
                 .expect("room was checked");
+            self.appender.extent_queues.took_wal(reason, self.stored().len());
         }
         // The original of a duplicate batch is already in the log or in this window.
         let index = window.ticket().index.0 - u64::from(window.is_empty());

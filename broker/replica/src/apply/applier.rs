@@ -175,6 +175,9 @@ impl Applier {
                 if news {
                     self.tail.grew(cached_bytes(bytes));
                     self.backlog.mark_dirty(partition);
+                    if self.extent_queues.is_roll_due(partition, &state) {
+                        self.backlog.request_flush();
+                    }
                     self.shard.node.memory.note_batch(bytes);
                     self.state.small_commits.count(partition.id.topic, bytes, Instant::recent());
                     if bytes < COPIED_BYTES_END {

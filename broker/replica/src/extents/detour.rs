@@ -7,6 +7,9 @@
 //! - they commit a run in less than half of the time that the leader took to write it. This counts
 //!   only if no other batch is queued. On a saturated drive a write's time mostly shows the queue,
 //!   and the detour would double the load that has caused it.
+//!
+//! The detour outlasts a stall by [`BACKOFF`], unless the WAL lacks bandwidth. A saturated drive would
+//! otherwise stall again under the doubled load, and never return to extents.
 
 use std::cell::Cell;
 use std::time::Duration;
@@ -14,6 +17,8 @@ use std::time::Duration;
 use local_store::wal::Wal;
 use raft_group::{Committed, WindowTicket};
 use runtime::time::Instant;
+
+use crate::extents::route::DiskPace;
 
 /// How long an abandoned or slow write counts against the disk.
 const BACKOFF: Duration = Duration::from_secs(5);
@@ -37,11 +42,16 @@ pub(super) struct Detour {
 }
 
 impl Detour {
-    /// Whether replicated partitions keep to the WAL now.
-    pub fn is_on(&self) -> bool {
-        self.is_slow.get()
-            || self.abandoned_writes.get() > 0
-            || self.backoff_end.get().is_some_and(|end| Instant::now() < end)
+    /// The state of the shard's disk now.
+    pub fn pace(&self) -> DiskPace {
+        let has_stalled = self.backoff_end.get().is_some_and(|end| Instant::now() < end);
+        if self.abandoned_writes.get() > 0 {
+            DiskPace::Stalled
+        } else if self.is_slow.get() || has_stalled {
+            DiskPace::Slow
+        } else {
+            DiskPace::Normal
+        }
     }
 
     /// Notes a run that was just proposed, with no other batch queued.
@@ -66,6 +76,15 @@ impl Detour {
         let since = is_outrun.then(|| self.outrun_since.get().unwrap_or(now));
         self.outrun_since.set(since);
         self.is_slow.set(since.is_some_and(|since| now >= since + OUTRUN_MAX));
+    }
+
+    /// Ends the backoff after a stall if the WAL lacks bandwidth. `undurable_bytes` must include the
+    /// write in progress: at a commit, that write has often just emptied the WAL's queue.
+    pub fn check_backoff(&self, undurable_bytes: impl FnOnce() -> usize) {
+        let Some(end) = self.backoff_end.get() else { return };
+        if end <= Instant::now() || undurable_bytes() as u64 > QUEUED_BYTES_MAX {
+            self.backoff_end.set(None);
+        }
     }
 
     /// Keeps the detour on until `write` ends, and for a while afterwards.

@@ -4,7 +4,8 @@
 //! hide the stall of another.
 //!
 //! An abandoned extent is written twice more, to the WAL and in a flush. That helps if the disk or the
-//! file hangs. On a busy drive it would lengthen the queue, until every extent is abandoned.
+//! file hangs. On a busy drive it would lengthen the queue, until every extent is abandoned. Large
+//! WAL writes therefore count as progress: after one stall, they are most of the drive's work.
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
@@ -100,8 +101,8 @@ impl DriveWrites {
 
     fn last_progress(&self) -> Option<Instant> {
         match &*self.device.borrow() {
-            Some(device) => device.progress().last_piece_end,
-            None => drive_progress().filter_map(|drive| drive.last_piece_end).max(),
+            Some(device) => device.progress().last_bulk_end,
+            None => drive_progress().filter_map(|drive| drive.last_bulk_end).max(),
         }
     }
 }

@@ -13,7 +13,7 @@ use std::fmt::Display;
 use std::rc::Rc;
 use std::time::Duration;
 
-use context::LogRateLimiter;
+use context::{LogRateLimiter, WalReason};
 use futures_util::future::join_all;
 use metadata::{METADATA_GROUP, PartitionId, RaftGroupId};
 use raft_group::{
@@ -27,6 +27,7 @@ use runtime::time::{Instant, timeout};
 
 use crate::extents::buffer::ExtentBuffer;
 use crate::extents::queue::ExtentQueues;
+use crate::extents::route::{Batches, Route};
 use crate::format::entry::Run;
 use crate::format::run_ref::{RunRef, stub_bytes};
 use crate::handles::raft::Raft;
@@ -56,14 +57,26 @@ enum Readiness {
     Now(Rc<Partition>),
     /// Once the batches before it are committed. The segment must have them first.
     Later,
-    Never,
+    Never(WalReason),
 }
 
 /// The runs of one partition in a round, each with the number of its append.
 type PartitionRuns = (Rc<Partition>, Vec<(usize, Term, Run)>);
 
-/// The results of a round's writes, by append; `None` once the round no longer waits for them.
-type Stored = Rc<RefCell<Option<BTreeMap<usize, StoredPayload>>>>;
+/// What has become of a round's runs, by the number of their append.
+type Outcomes = BTreeMap<usize, Result<StoredPayload, WalReason>>;
+
+/// The outcomes while a round is written; `None` once the round no longer waits for its writes.
+type SharedOutcomes = Rc<RefCell<Option<Outcomes>>>;
+
+/// Consecutive appends whose runs are written together.
+#[derive(Default)]
+struct Round {
+    appends: Vec<Append>,
+    runs: BTreeMap<PartitionId, PartitionRuns>,
+    /// A run counts as stalled until its write has ended.
+    outcomes: Outcomes,
+}
 
 /// The waiting appends of a shard.
 #[derive(Default)]
@@ -134,13 +147,17 @@ impl Follower {
     async fn run_group(self: Rc<Self>, group: RaftGroupId) {
         while !self.state.waiting.borrow()[&group].is_empty() {
             self.wait_for_earlier_batches(group).await;
-            let (appends, runs) = self.take_round(group);
-            let mut stored = self.write_round(group, runs).await;
-            for (nth, message) in appends.into_iter().enumerate() {
+            let Round { appends, runs, outcomes } = self.take_round(group);
+            let mut outcomes = self.write_round(group, runs, outcomes).await;
+            for (nth, Append { message, run, .. }) in appends.into_iter().enumerate() {
                 self.state.waiting_bytes.update(|bytes| bytes - memory_bytes(&message));
                 let from = message.from;
-                let stepped = match stored.remove(&nth) {
-                    Some(stored) => self.raft.step_stored(group, message, stored),
+                let stepped = match outcomes.remove(&nth) {
+                    Some(Ok(stored)) => self.raft.step_stored(group, message, stored),
+                    Some(Err(reason)) => {
+                        self.extent_queues.took_wal(reason, run.map_or(0, |run| run.batches.len()));
+                        self.raft.step(group, message)
+                    }
                     None => self.raft.step(group, message),
                 };
                 if let Err(StepError::Malformed { reason, .. }) = stepped {
@@ -153,16 +170,17 @@ impl Follower {
     }
 
     fn readiness(&self, group: RaftGroupId, run: &Run) -> Readiness {
-        let Some(partition) = self.partitions.get(run.partition) else { return Readiness::Never };
-        let committed_end = {
-            let state = partition.state.borrow();
-            if state.group() != group || !self.extent_queues.may_write(&partition, &state) {
-                return Readiness::Never;
-            }
-            state.high_watermark()
+        let is_in_group = |it: &Rc<Partition>| it.state.borrow().group() == group;
+        let Some(partition) = self.partitions.get(run.partition).filter(is_in_group) else {
+            return Readiness::Never(WalReason::Offline);
         };
+        if let Route::Wal(reason) = self.extent_queues.route_run(&partition, Batches::Received) {
+            return Readiness::Never(reason);
+        }
+
+        let committed_end = partition.state.borrow().high_watermark();
         if run.base_offset < committed_end.max(partition.log.extents_end().0) {
-            Readiness::Never
+            Readiness::Never(WalReason::EarlierExtents)
         } else if run.base_offset == committed_end
             || partition.log.continues_extents(run.base_offset, run.leader_epoch)
         {
@@ -204,61 +222,70 @@ impl Follower {
     }
 
     /// Takes the first append, and the consecutive ones whose runs need not wait for a commit.
-    fn take_round(&self, group: RaftGroupId) -> (Vec<Message>, Vec<PartitionRuns>) {
+    fn take_round(&self, group: RaftGroupId) -> Round {
         let mut waiting = self.state.waiting.borrow_mut();
         let queue = waiting.get_mut(&group).expect("its task is running");
-        let mut appends: Vec<Message> = Vec::new();
-        let mut runs = BTreeMap::<PartitionId, PartitionRuns>::new();
+        let mut round = Round::default();
         let is_accepted = self.raft.is_next_append(group, &queue[0].message);
         while let Some(Append { message, run, .. }) = queue.front() {
-            if appends.last().is_some_and(|last| !is_accepted || !follows(last, message)) {
+            let last = round.appends.last();
+            if last.is_some_and(|last| !is_accepted || !follows(&last.message, message)) {
                 break;
             }
+
             if let Some(run) = run.as_ref().filter(|_| is_accepted) {
-                let readiness = match runs.get(&run.partition) {
-                    None if self.state.writing.borrow().contains(&run.partition) => {
-                        Readiness::Never
-                    }
-                    None => self.readiness(group, run),
-                    Some((partition, earlier)) => match earlier.last() {
-                        Some((.., last)) if run.continues(last) => {
-                            Readiness::Now(partition.clone())
-                        }
-                        _ => Readiness::Later,
-                    },
-                };
-                match readiness {
+                let nth = round.appends.len();
+                let reason = match self.readiness_in(&round, group, run) {
                     Readiness::Now(partition) => {
-                        let (_, own) = runs.entry(run.partition).or_insert((partition, Vec::new()));
-                        own.push((appends.len(), Term(message.entries[0].term), run.clone()));
+                        let (_, own) =
+                            round.runs.entry(run.partition).or_insert((partition, Vec::new()));
+                        own.push((nth, Term(message.entries[0].term), run.clone()));
+                        WalReason::WriteStalled
                     }
-                    Readiness::Later if !appends.is_empty() => break,
-                    Readiness::Later | Readiness::Never => {}
-                }
+                    Readiness::Later if nth > 0 => break,
+                    Readiness::Later => WalReason::EarlierBatches,
+                    Readiness::Never(reason) => reason,
+                };
+                round.outcomes.insert(nth, Err(reason));
             }
-            appends.extend(queue.pop_front().map(|append| append.message));
+            round.appends.extend(queue.pop_front());
         }
-        (appends, runs.into_values().collect())
+        round
+    }
+
+    /// The readiness of a run after those that `round` has so far.
+    fn readiness_in(&self, round: &Round, group: RaftGroupId, run: &Run) -> Readiness {
+        match round.runs.get(&run.partition) {
+            None if self.state.writing.borrow().contains(&run.partition) => {
+                Readiness::Never(WalReason::WriteStalled)
+            }
+            None => self.readiness(group, run),
+            Some((partition, earlier)) => match earlier.last() {
+                Some((.., last)) if run.continues(last) => Readiness::Now(partition.clone()),
+                _ => Readiness::Later,
+            },
+        }
     }
 
     /// Writes the runs of a round. A write that takes too long continues, but is not referred to.
     async fn write_round(
         self: &Rc<Self>,
         group: RaftGroupId,
-        runs: Vec<PartitionRuns>,
-    ) -> BTreeMap<usize, StoredPayload> {
+        runs: BTreeMap<PartitionId, PartitionRuns>,
+        outcomes: Outcomes,
+    ) -> Outcomes {
         if runs.is_empty() {
-            return BTreeMap::new();
+            return outcomes;
         }
-        let stored: Stored = Rc::new(RefCell::new(Some(BTreeMap::new())));
+        let outcomes: SharedOutcomes = Rc::new(RefCell::new(Some(outcomes)));
         let mut waits = Vec::with_capacity(runs.len());
-        for runs in runs {
+        for (id, runs) in runs {
             let (running, writes) = (Semaphore::new(1), self.extent_queues.writes_of(&runs.0));
-            let (follower, stored, permit) = (self.clone(), stored.clone(), running.try_acquire(1));
-            let id = runs.0.id;
+            let (follower, outcomes, permit) =
+                (self.clone(), outcomes.clone(), running.try_acquire(1));
             self.state.writing.borrow_mut().insert(id);
             let write = async move {
-                follower.write_runs(group, runs, &stored).await;
+                follower.write_runs(group, runs, &outcomes).await;
                 follower.state.writing.borrow_mut().remove(&id);
                 drop(permit);
             };
@@ -268,33 +295,49 @@ impl Follower {
             });
         }
         join_all(waits).await;
-        stored.take().unwrap_or_default()
+        outcomes.take().unwrap_or_default()
     }
 
-    async fn write_runs(&self, group: RaftGroupId, runs: PartitionRuns, stored: &Stored) {
+    /// Writes the runs of one partition in order. If one goes into the WAL, so do the later ones.
+    async fn write_runs(&self, group: RaftGroupId, runs: PartitionRuns, outcomes: &SharedOutcomes) {
         let (partition, runs) = runs;
         let queues = &self.extent_queues;
         let _write = queues.writes_of(&partition).as_follower.acquire(1).await;
-        for (nth, term, run) in runs {
-            let is_wanted = || {
-                stored.borrow().is_some()
-                    && partition.is_owned.get()
-                    && matches!(self.readiness(group, &run), Readiness::Now(_))
-            };
+        let set_outcome = |nth, outcome| {
+            if let Some(outcomes) = outcomes.borrow_mut().as_mut() {
+                outcomes.insert(nth, outcome);
+            }
+        };
+        let check = |run: &Run| match self.readiness(group, run) {
+            _ if outcomes.borrow().is_none() => Err(WalReason::WriteStalled),
+            Readiness::Now(_) if partition.is_owned.get() => Ok(()),
+            Readiness::Now(_) | Readiness::Later => Err(WalReason::WriteInterrupted),
+            Readiness::Never(reason) => Err(reason),
+        };
+
+        for (done, (nth, term, run)) in runs.iter().enumerate() {
             let fill = |buffer: &mut AlignedBuf| buffer.extend_from_slice(&run.batches);
             let refer = |start, buffer: &ExtentBuffer| {
+                if check(run).is_err() {
+                    return false;
+                }
                 let reference = RunRef::to(&partition.log, partition.id, start, &buffer.batches());
-                let payload = StoredPayload { payload: buffer.payload.clone(), reference };
-                is_wanted()
-                    && stored
-                        .borrow_mut()
-                        .as_mut()
-                        .is_some_and(|all| all.insert(nth, payload).is_none())
+                set_outcome(*nth, Ok(StoredPayload { payload: buffer.payload.clone(), reference }));
+                true
             };
-            if !is_wanted() || !queues.write(&partition, run.batches.len(), fill, refer).await {
+            let written = match check(run) {
+                Ok(()) => {
+                    queues
+                        .write(&partition, Batches::Received, run.batches.len(), fill, refer)
+                        .await
+                }
+                Err(reason) => Err(reason),
+            };
+            if let Err(reason) = written {
+                runs[done..].iter().for_each(|(nth, ..)| set_outcome(*nth, Err(reason)));
                 return;
             }
-            queues.state.terms.written(group, partition.id, term);
+            queues.state.terms.written(group, partition.id, *term);
             queues.shard.metrics.follower_extent_bytes.add(run.batches.len() as u64);
         }
     }

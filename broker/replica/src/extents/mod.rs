@@ -7,7 +7,7 @@
 //! write     a run of them, an *extent*, is written past the end of the log and synced
 //! refer     an `ExtentRef` entry names the place and repeats the batch headers
 //! apply     the batches enter the tail cache and are acknowledged, like those of an inline entry
-//! flush     the log takes them without writing them again, and is synced
+//! flush     the log takes them without writing or syncing them again
 //! ```
 //!
 //! With three or more voters the entry is a *run*: an inline entry with the batches themselves, which
@@ -23,13 +23,15 @@
 //!   the same position, and the log takes no further extent until a checkpoint names the new drive.
 //! - A referenced batch counts as flushed only when its log's synced state includes it. A replica
 //!   that goes offline therefore never has to read one back (`spill/backfill.rs`).
+//!   That state may lack the batch's index entries, which the next checkpoint writes.
 //! - A flush takes no run that was committed after it began. A checkpoint therefore covers a run only
 //!   together with its entry, and no reference leads into a segment that may be compacted or deleted.
 //!
 //! | file | job |
 //! |---|---|
 //! | `state.rs` | the state of a shard; a partition's is in `partitions/extents.rs` |
-//! | `queue.rs` | decides which batches are queued |
+//! | `route.rs` | chooses between an extent and the WAL, and names the reason |
+//! | `queue.rs` | gathers the facts for that choice, and queues batches |
 //! | `writer.rs` | empties a queue into extents and inline entries |
 //! | `detour.rs` | keeps runs from waiting for a leader's slow disk |
 //! | `drive_writes.rs` | limits the writes on each drive, and abandons stalled ones |
@@ -46,6 +48,7 @@ mod detour;
 mod drive_writes;
 pub(crate) mod follower;
 pub(crate) mod queue;
+pub(crate) mod route;
 pub(crate) mod state;
 #[cfg(test)]
 mod tests;

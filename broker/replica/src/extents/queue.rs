@@ -1,23 +1,15 @@
-//! Decides which batches wait in their partition's queue instead of entering the open window.
+//! The queues in which a leader's batches wait for an extent, and the facts that route them there.
 //!
-//! An extent costs a sync of its own, so extents average at least `millrace.extent.min.bytes`. A
-//! smaller batch of a `disk` topic is queued if earlier batches of its partition are uncommitted:
-//! it would wait for the next WAL write anyway, and more may follow meanwhile. No timer delays a
-//! batch. A queued batch of a `memory` topic is synced like any other, which costs less than
-//! writing it to the page cache, the WAL and the segment.
-//!
-//! A partition whose batches are mostly small starts no queue. Its few large batches follow a pause.
-//! During their extent's syncs the producer would gather the next large batch, and so never return
-//! to its usual latency.
+//! Lives on: the shard that owns the partitions. Asking for a route changes nothing.
 
 use std::rc::Rc;
 
 use bytes::Bytes;
-use config::{Durability, TopicClass};
-use context::{Images, ShardContext};
+use config::Durability;
+use context::{Images, ShardContext, WalReason};
 use local_store::log::SegmentPosition;
 use local_store::wal::Wal;
-use metadata::{FormatVersion, NodeId, RaftGroupId, class_of, replica_of};
+use metadata::{NodeId, RaftGroupId, class_of, replica_of};
 use partition::PartitionState;
 use raft_group::{Committed, GroupProgress, Term, WindowFull};
 use record::{BatchHeader, Validated};
@@ -27,6 +19,10 @@ use runtime::task::{self, Class};
 
 use crate::extents::buffer::ExtentBuffer;
 use crate::extents::drive_writes::DriveWrites;
+use crate::extents::route::{
+    Batches, Facts, GroupFacts, NewBatch, Route, STARTING_BATCH_DIVISOR, calls_for_checkpoint,
+    is_small, route,
+};
 use crate::extents::state::ShardExtents;
 use crate::extents::writer::run_writer;
 use crate::format::entry::Run;
@@ -35,10 +31,6 @@ use crate::partitions::extents::QueuedBatch;
 use crate::partitions::partition::Partition;
 use crate::partitions::table::Partitions;
 
-/// A batch below this fraction of the minimum extent never starts a queue.
-pub(crate) const STARTING_BATCH_DIVISOR: usize = 4;
-/// A partition starts no queue while its small batches outweigh the large ones by this many.
-pub(super) const SMALL_BATCHES_MIN: usize = 128;
 /// With the default minimum, about 55 MB of large batches outweigh any history of small ones.
 const SMALL_BATCHES_MAX: usize = 2_048;
 
@@ -52,26 +44,46 @@ pub(crate) struct ExtentQueues {
 }
 
 impl ExtentQueues {
-    /// Whether the partition's next batch is to be queued. `bytes` is its size, or `None` if it
-    /// must not start a queue.
-    pub fn takes(
+    /// The route of a produced batch. [`Route::Extent`] leads into the partition's queue, which a
+    /// batch also joins to stay after those that are queued.
+    pub fn route_batch(
         &self,
         partition: &Partition,
         state: &PartitionState,
-        bytes: Option<usize>,
-    ) -> bool {
+        bytes: usize,
+        is_from_coordinator: bool,
+    ) -> Route {
         if partition.extents.read(|stages| !stages.queued.is_empty()) {
-            return true;
+            return Route::Extent;
         }
-        let (Some(bytes), Some(min)) = (bytes, self.shard.node.config.extent_bytes_min) else {
-            return false;
+        // Most batches are small, and do not pay for gathering the facts.
+        if self.shard.node.config.extent_bytes_min.is_some_and(|min| is_small(bytes, min)) {
+            return Route::Wal(WalReason::SmallBatch);
+        }
+
+        let batch = NewBatch {
+            bytes,
+            is_from_coordinator,
+            awaits_sync: state.config().durability == Durability::Disk
+                && state.log_end_offset() > state.high_watermark(),
+            credit: partition.extents.read(|stages| stages.credit),
+            small_batches: partition.extents.small_batches.get(),
         };
-        let awaits_sync = state.config().durability == Durability::Disk
-            && state.log_end_offset() > state.high_watermark();
-        bytes >= min / STARTING_BATCH_DIVISOR
-            && partition.extents.small_batches.get() < SMALL_BATCHES_MIN
-            && (awaits_sync || bytes + partition.extents.read(|stages| stages.credit) >= min)
-            && self.may_write(partition, state)
+        route(&self.facts(partition, Batches::Produced(batch), state))
+    }
+
+    /// The route of a partition's queued batches, or of a run that its leader has sent.
+    pub(super) fn route_run(&self, partition: &Partition, batches: Batches) -> Route {
+        route(&self.facts(partition, batches, &partition.state.borrow()))
+    }
+
+    /// Records that batches of this size have gone into the WAL, and asks for a checkpoint if that
+    /// removes the reason.
+    pub fn took_wal(&self, reason: WalReason, bytes: usize) {
+        self.shard.metrics.wal_route_bytes.of(reason).add(bytes as u64);
+        if calls_for_checkpoint(reason) {
+            self.state.awaits_checkpoint.set(true);
+        }
     }
 
     /// Records the size of a batch that has got its offsets. A large one weighs by its bytes.
@@ -102,53 +114,65 @@ impl ExtentQueues {
 
     /// Whether this node writes extents for the partitions of `group`, if nothing else prevents it.
     pub fn are_enabled_in(&self, group: RaftGroupId) -> bool {
-        let image = self.images.borrow();
-        let format = match image.voters(group) {
-            [voter] if *voter == image.node => FormatVersion::V6,
-            // A run takes two syncs in a row, and holds up the later entries of its group.
-            [_, _, _, ..] if class_of(group) == TopicClass::Standard => FormatVersion::V8,
-            _ => return false,
-        };
-        // An older release looks for every extent on the first drive.
-        let suits_drives =
-            !self.shard.node.drives.is_several() || image.format_version() >= FormatVersion::V13;
-        image.format_version() >= format
-            && self.shard.node.config.extent_bytes_min.is_some()
-            && suits_drives
+        self.group_facts(group).obstacle().is_none()
     }
 
-    /// Whether the partition can take an extent now.
-    pub(super) fn may_write(&self, partition: &Partition, state: &PartitionState) -> bool {
-        let voters = self.images.borrow().voters(state.group()).len();
+    fn group_facts(&self, group: RaftGroupId) -> GroupFacts {
+        let image = self.images.borrow();
+        let voters = image.voters(group);
+        GroupFacts {
+            extent_bytes_min: self.shard.node.config.extent_bytes_min,
+            voters: voters.len(),
+            is_sole_voter: *voters == [image.node],
+            class: class_of(group),
+            format_version: image.format_version(),
+            has_several_drives: self.shard.node.drives.is_several(),
+        }
+    }
+
+    fn facts(&self, partition: &Partition, batches: Batches, state: &PartitionState) -> Facts {
         let drive = partition.drive.borrow();
-        let is_eligible = self.are_enabled_in(state.group())
-            && (voters == 1 || !self.state.detour.is_on())
-            && !state.is_adding()
-            && drive.is_online()
-            && !drive.is_full()
+        Facts {
+            batches,
+            group: self.group_facts(state.group()),
+            disk: self.state.detour.pace(),
+            is_adding: state.is_adding(),
+            is_offline: !drive.is_online()
+                || partition.is_offline()
+                || partition.files.are_resetting(),
+            is_drive_full: drive.is_full(),
+            has_offline_voter: self.has_offline_voter(state.group())
+                && !Mutant::RunsWhileVoterDown.is_on(),
+            drive_awaits_checkpoint: self.drive_awaits_checkpoint(partition),
+            log_obstacle: partition.log.extent_obstacle(),
+            has_small_segments: self.has_small_segments(state),
+        }
+    }
+
+    /// Small segments would cause a checkpoint after every flush.
+    fn has_small_segments(&self, state: &PartitionState) -> bool {
+        state.config().segment_bytes < self.shard.data.space.backlog_bytes_max as u64
+    }
+
+    /// Whether a roll of the partition's log is worth a flush and a checkpoint at once. Large batches
+    /// take the WAL from a full segment until a checkpoint names the next one.
+    fn hastens_roll(&self, partition: &Partition, state: &PartitionState) -> bool {
+        partition.extents.committed_end() > 0
             && !partition.is_offline()
-            && !partition.files.are_resetting();
-        if !is_eligible {
-            return false;
-        }
-        if self.shard.node.drives.is_several()
-            && self.has_offline_voter(state.group())
-            && !Mutant::RunsWhileVoterDown.is_on()
-        {
-            return false;
-        }
-        if self.drive_awaits_checkpoint(partition) {
-            self.state.awaits_checkpoint.set(true);
-            return false;
-        }
-        let log = &partition.log;
-        // Small segments would cause a checkpoint after every flush.
-        if log.extents_await_checkpoint()
-            && state.config().segment_bytes >= self.shard.data.space.backlog_bytes_max as u64
-        {
+            && !self.has_small_segments(state)
+    }
+
+    /// Whether the next flush will roll the partition's log, and should not wait for more batches.
+    pub fn is_roll_due(&self, partition: &Partition, state: &PartitionState) -> bool {
+        self.hastens_roll(partition, state)
+            && partition.log.rolls_within(state.tail().unflushed_record_bytes())
+    }
+
+    /// Must be called when a flush has rolled the partition's log.
+    pub fn segment_rolled(&self, partition: &Partition) {
+        if self.hastens_roll(partition, &partition.state.borrow()) {
             self.state.awaits_checkpoint.set(true);
         }
-        log.accepts_extents()
     }
 
     /// Whether a restart might look for the partition's extents on another drive.
@@ -158,9 +182,8 @@ impl ExtentQueues {
             && !Mutant::ExtentBeforeDriveCheckpoint.is_on()
     }
 
-    /// Whether this shard leads `group`, and another voter is fenced or does not respond. A run that
-    /// a drive then took with it could stop the group until that voter returns. A voter that only
-    /// lags does not count, because whole entries would make it lag more.
+    /// Whether this shard leads `group`, and another voter is fenced or does not respond. A voter
+    /// that only lags does not count, because whole entries would make it lag more.
     fn has_offline_voter(&self, group: RaftGroupId) -> bool {
         let image = self.images.borrow();
         let Some(view) = image.groups.get(&group) else { return false };
@@ -179,14 +202,15 @@ impl ExtentQueues {
     }
 
     /// Writes an extent of `bytes`, which `fill` supplies, after the partition's committed batches
-    /// and earlier extents. Returns whether `refer` has kept it (`Log::write_extent`).
+    /// and earlier extents. Fails unless `refer` has kept it (`Log::write_extent`).
     pub(super) async fn write(
         &self,
         partition: &Partition,
+        batches: Batches,
         bytes: usize,
         fill: impl FnOnce(&mut AlignedBuf),
         refer: impl FnOnce(SegmentPosition, &ExtentBuffer) -> bool,
-    ) -> bool {
+    ) -> Result<(), WalReason> {
         let (written_end, position) = partition.log.extents_end();
         let earlier = partition.state.borrow().tail().batches_from(written_end);
         let position = position as usize + earlier.iter().map(Bytes::len).sum::<usize>();
@@ -195,12 +219,18 @@ impl ExtentQueues {
             ExtentBuffer::new(&mut slabs.borrow_mut(), partition.id, position, bytes, fill);
         // The write may wait for the log's lock while a relocation switches the drive.
         let refer = |at| !self.drive_awaits_checkpoint(partition) && refer(at, &buffer);
-        let written = partition.log.write_extent(&earlier, buffer.extent(), refer);
-        written.await.unwrap_or_else(|error| {
-            // A lasting failure also fails the flush, which handles it.
-            tracing::debug!(%error, "failed to write an extent; its batches go into the WAL");
-            false
-        })
+        match partition.log.write_extent(&earlier, buffer.extent(), refer).await {
+            Ok(true) => Ok(()),
+            Ok(false) => match self.route_run(partition, batches) {
+                Route::Wal(reason) => Err(reason),
+                Route::Extent => Err(WalReason::WriteInterrupted),
+            },
+            Err(error) => {
+                // A lasting failure also fails the flush, which handles it.
+                tracing::debug!(%error, "failed to write an extent; its batches go into the WAL");
+                Err(WalReason::WriteFailed)
+            }
+        }
     }
 
     /// Must be called before a run is applied, whether or not this replica has written it.
@@ -220,11 +250,12 @@ impl ExtentQueues {
     /// Compares this shard's disk with the majority that has committed an inline entry.
     pub fn entry_committed(&self, wal: &Wal, committed: &Committed) {
         let min = self.shard.node.config.extent_bytes_min.unwrap_or(usize::MAX);
-        if committed.payload.len() >= min / STARTING_BATCH_DIVISOR
+        if !is_small(committed.payload.len(), min)
             && committed.ticket.is_some()
             && self.images.borrow().voters(committed.raft_group).len() > 2
         {
             self.state.detour.note_commit(wal, committed);
+            self.state.detour.check_backoff(|| self.raft.stats().queued_bytes);
         }
     }
 

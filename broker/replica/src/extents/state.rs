@@ -34,7 +34,7 @@ pub(crate) struct ShardExtents {
     pub(super) flush: Cell<u64>,
     /// The referenced bytes that a restart would read back.
     pub(super) replayed_bytes: Cell<u64>,
-    /// A large batch went into the WAL only because no checkpoint names its segment or its drive.
+    /// Large batches go into the WAL only because no checkpoint names their segment or their drive.
     pub(super) awaits_checkpoint: Cell<bool>,
 }
 

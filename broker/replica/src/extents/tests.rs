@@ -6,6 +6,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use context::WalReason;
 use futures_util::future::{join, join_all};
 use local_store::log::{LogError, ReadRequest};
 use metadata::{FormatVersion, MetadataRecord, PartitionId};
@@ -13,7 +14,7 @@ use record::{BatchBuilder, ProducerFields};
 use runtime::fs::{self, File, OpenOptions};
 
 use crate::acks::append_part::{AppendPart, Origin};
-use crate::extents::queue::SMALL_BATCHES_MIN;
+use crate::extents::route::{DiskPace, SMALL_BATCHES_MIN};
 use crate::fixture::{Bench, MIB, TOPIC, on_a_shard, on_a_shard_in};
 use crate::partitions::partition::Partition;
 
@@ -98,6 +99,55 @@ fn large_batches_bypass_the_wal_in_order_and_only_from_format_version_6_on() {
 }
 
 #[test]
+fn a_flush_adds_extents_to_the_synced_state_and_leaves_their_index_to_the_checkpoint() {
+    on_a_shard(|bench| async move {
+        finalize(&bench).await;
+        let log = partition(&bench).log.clone();
+        let index = segment(&bench).with_extension("index");
+        produce(&bench, &[(0, LARGE), (1, LARGE)]).await;
+
+        bench.shard.flusher.flush().await.unwrap();
+        let synced = log.synced_state();
+        assert_eq!((synced.end_offset, synced.active.index_bytes), (2, 0));
+        assert!(!fs::exists(&index).await.unwrap());
+
+        bench.run_with(bench.shard.checkpointer.checkpoint_now()).await.unwrap();
+        assert_eq!(log.synced_state().active.index_bytes, 8);
+        assert_eq!(fs::read(&index).await.unwrap().len(), 8);
+    });
+}
+
+#[test]
+fn a_flush_does_not_count_extents_as_synced_in_a_segment_that_was_removed() {
+    on_a_shard(|bench| async move {
+        finalize(&bench).await;
+        produce(&bench, &[(0, LARGE)]).await;
+        fs::remove_file(segment(&bench)).await.unwrap();
+        assert!(bench.shard.flusher.flush().await.is_err());
+        assert_eq!(partition(&bench).log.synced_state().end_offset, 0);
+        assert_eq!(partition(&bench).state.borrow().flushed_end(), 0);
+    });
+}
+
+#[test]
+fn each_byte_that_takes_the_wal_is_counted_once_with_its_reason() {
+    on_a_shard(|bench| async move {
+        produce(&bench, &[(0, LARGE)]).await;
+        finalize(&bench).await;
+        for batch in [(1, 10), (1, 10), (2, LARGE)] {
+            produce(&bench, &[batch]).await;
+        }
+
+        let metrics = &bench.shard.shard.metrics;
+        let bytes = |reason: &WalReason| metrics.wal_route_bytes.of(*reason).get();
+        let reasons = Vec::from_iter(WalReason::ALL.iter().copied().filter(|it| bytes(it) > 0));
+        assert_eq!(reasons, [WalReason::SmallBatch, WalReason::FormatVersion]);
+        let through_wal: u64 = reasons.iter().map(bytes).sum();
+        assert_eq!(through_wal + metrics.produce_extent_bytes.get(), metrics.produce_bytes.get());
+    });
+}
+
+#[test]
 fn a_burst_among_small_batches_goes_through_the_wal_until_it_outweighs_them() {
     on_a_shard(|bench| async move {
         finalize(&bench).await;
@@ -176,6 +226,9 @@ fn a_batch_whose_extent_cannot_be_written_goes_into_the_wal() {
         assert_eq!(produce(&bench, &[(0, LARGE), (1, LARGE)]).await, [0, 1]);
         assert_eq!(bench.shard.shard.metrics.produce_extents.get(), 0);
         assert_eq!(bench.shard.extent_queues.state.queued_bytes.get(), 0);
+        let metrics = &bench.shard.shard.metrics;
+        let failed = metrics.wal_route_bytes.of(WalReason::WriteFailed);
+        assert_eq!(failed.get(), metrics.produce_bytes.get());
     });
 }
 
@@ -204,6 +257,18 @@ fn a_flush_leaves_a_run_that_was_committed_after_it_began_to_the_next_one() {
 }
 
 #[test]
+fn the_detour_outlasts_a_stall_unless_the_wal_lacks_bandwidth() {
+    on_a_shard(|bench| async move {
+        let detour = &bench.shard.extent_queues.state.detour;
+        detour.during(async { assert_eq!(detour.pace(), DiskPace::Stalled) }).await;
+        detour.check_backoff(|| MIB);
+        assert_eq!(detour.pace(), DiskPace::Slow);
+        detour.check_backoff(|| 9 * MIB);
+        assert_eq!(detour.pace(), DiskPace::Normal);
+    });
+}
+
+#[test]
 fn a_stalled_write_of_a_sole_replica_sends_the_replicated_partitions_to_the_wal() {
     on_a_shard(|bench| async move {
         finalize(&bench).await;
@@ -212,7 +277,7 @@ fn a_stalled_write_of_a_sole_replica_sends_the_replicated_partitions_to_the_wal(
         let mut stalled = log.append(&[], &[]);
         assert!(futures_util::FutureExt::now_or_never(stalled.as_mut()).is_none());
         let end_stall = async {
-            let noticed = bench.run_until(|| extents.detour.is_on());
+            let noticed = bench.run_until(|| extents.detour.pace() == DiskPace::Stalled);
             runtime::time::timeout(Duration::from_secs(30), noticed).await.expect("it is noticed");
             stalled.await.unwrap();
         };

@@ -8,6 +8,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use context::WalReason;
 use futures_util::future::join;
 use local_store::log::SegmentPosition;
 use raft_group::{Durability, EntryKind, ProposeError, StoredPayload, WindowTicket};
@@ -17,6 +18,7 @@ use runtime::time::{Instant, timeout};
 
 use crate::extents::buffer::ExtentBuffer;
 use crate::extents::queue::ExtentQueues;
+use crate::extents::route::{Batches, Route};
 use crate::format::entry;
 use crate::format::extent_ref::ExtentRef;
 use crate::format::run_ref::RunRef;
@@ -115,49 +117,63 @@ impl Writer<'_> {
         self.queues.shard.node.config.extent_bytes_min.unwrap_or(usize::MAX)
     }
 
-    fn may_write(&self) -> bool {
-        self.queues.may_write(self.partition, &self.partition.state.borrow())
+    fn check_route(&self) -> Result<(), WalReason> {
+        match self.queues.route_run(self.partition, Batches::Queued) {
+            Route::Extent => Ok(()),
+            Route::Wal(reason) => Err(reason),
+        }
     }
 
     /// Moves the batches from `base_offset` on into the Raft log, or waits for earlier ones.
     async fn step(&self, base_offset: i64) {
-        let (mut front, min) = (self.front(), self.bytes_min());
-        if front.batches > 0 && self.may_write() {
-            // The bytes of an uncommitted inline batch are not at hand, and a small front may grow.
-            let leader_epoch = self.partition.extents.stages().queued[0].leader_epoch;
-            let follows_extent = self.partition.log.continues_extents(base_offset, leader_epoch);
-            if self.partition.state.borrow().high_watermark() < base_offset
-                && !(follows_extent && front.bytes >= min)
-            {
-                let _ = timeout(RECHECK_INTERVAL, self.queues.state.progress.notified()).await;
-                return;
-            }
-            if front.bytes + self.partition.extents.stages().credit >= min {
-                if self.is_backlogged() {
-                    let _ = timeout(RECHECK_INTERVAL, self.queues.raft.window_closed()).await;
-                    return;
-                }
-                let writes = self.queues.writes_of(self.partition);
-                let waiting = self.queues.state.writers.borrow().len();
-                let mut permit = pin!(writes.leader_turn(waiting));
-                let _write = loop {
-                    match timeout(PERMIT_RECHECK_INTERVAL, permit.as_mut()).await {
-                        Ok(permit) => break permit,
-                        Err(_) if !self.may_write() => return,
-                        Err(_) => {}
-                    }
-                };
-                front = self.front();
-                if self.is_current() && self.may_write() && self.write_unless_slow(front).await {
-                    return;
-                }
-            }
-        }
-        for _ in 0..front.batches.max(1) {
-            if !self.append_inline().await {
+        let Err(reason) = self.write_or_wait(base_offset).await else { return };
+        for _ in 0..self.front().batches.max(1) {
+            if !self.append_inline(reason).await {
                 return;
             }
         }
+    }
+
+    /// Writes the front of the queue as an extent, or waits until that may have become possible.
+    /// Fails if the front must go into the WAL.
+    async fn write_or_wait(&self, base_offset: i64) -> Result<(), WalReason> {
+        let front = self.front();
+        if front.batches == 0 {
+            return Err(WalReason::SmallBatch);
+        }
+        self.check_route()?;
+
+        // The bytes of an uncommitted inline batch are not at hand, and a small front may grow.
+        let leader_epoch = self.partition.extents.stages().queued[0].leader_epoch;
+        let follows_extent = self.partition.log.continues_extents(base_offset, leader_epoch);
+        if self.partition.state.borrow().high_watermark() < base_offset
+            && !(follows_extent && front.bytes >= self.bytes_min())
+        {
+            let _ = timeout(RECHECK_INTERVAL, self.queues.state.progress.notified()).await;
+            return Ok(());
+        }
+        if front.bytes + self.partition.extents.stages().credit < self.bytes_min() {
+            return Err(WalReason::SmallBatch);
+        }
+        if self.is_backlogged() {
+            let _ = timeout(RECHECK_INTERVAL, self.queues.raft.window_closed()).await;
+            return Ok(());
+        }
+
+        let writes = self.queues.writes_of(self.partition);
+        let waiting = self.queues.state.writers.borrow().len();
+        let mut permit = pin!(writes.leader_turn(waiting));
+        let _write = loop {
+            match timeout(PERMIT_RECHECK_INTERVAL, permit.as_mut()).await {
+                Ok(permit) => break permit,
+                Err(_) => self.check_route()?,
+            }
+        };
+        if !self.is_current() {
+            return Ok(());
+        }
+        self.check_route()?;
+        self.write_unless_slow(self.front()).await
     }
 
     /// Whether the group takes no batches for now, because its WAL or a follower lags.
@@ -171,17 +187,17 @@ impl Writer<'_> {
         self.queues.images.borrow().voters(self.partition.state.borrow().group()).len() > 1
     }
 
-    /// Returns whether the batches have left the queue. If the write stalls and the group
+    /// Fails unless the batches have left the queue. If the write stalls and the group
     /// has peers, the whole queue goes into inline entries meanwhile.
-    async fn write_unless_slow(&self, front: QueueFront) -> bool {
+    async fn write_unless_slow(&self, front: QueueFront) -> Result<(), WalReason> {
         let (detour, is_abandoned) = (&self.queues.state.detour, Cell::new(false));
         let mut write = pin!(self.write_extent(front, &is_abandoned));
         let writes = self.queues.writes_of(self.partition);
         let timer = Timer::drive("extent write");
         let written = writes.unless_stalled(WRITE_WAIT_MAX, write.as_mut()).await;
         timer.stop(0);
-        if let Some(is_proposed) = written {
-            return is_proposed;
+        if let Some(proposed) = written {
+            return proposed;
         }
         if !self.has_peers() {
             // Replicated partitions may be waiting for this write's permit.
@@ -190,15 +206,19 @@ impl Writer<'_> {
         is_abandoned.set(true);
         let append_all = async {
             while self.next_offset().is_some() {
-                self.append_inline().await;
+                self.append_inline(WalReason::WriteStalled).await;
             }
         };
-        join(detour.during(write), append_all).await;
-        true
+        let _ = join(detour.during(write), append_all).await;
+        Ok(())
     }
 
-    /// Returns whether the batches are in the Raft log.
-    async fn write_extent(&self, front: QueueFront, is_abandoned: &Cell<bool>) -> bool {
+    /// Fails unless the batches are in the Raft log.
+    async fn write_extent(
+        &self,
+        front: QueueFront,
+        is_abandoned: &Cell<bool>,
+    ) -> Result<(), WalReason> {
         let fill = |buffer: &mut AlignedBuf| {
             for batch in self.partition.extents.stages().queued.range(..front.batches) {
                 let start = buffer.len();
@@ -210,7 +230,7 @@ impl Writer<'_> {
         let refer = |start, buffer: &ExtentBuffer| {
             !is_abandoned.get() && self.refer(front, start, buffer, began.elapsed())
         };
-        self.queues.write(self.partition, front.bytes, fill, refer).await
+        self.queues.write(self.partition, Batches::Queued, front.bytes, fill, refer).await
     }
 
     /// Proposes a durable extent. Returns whether it did.
@@ -274,7 +294,7 @@ impl Writer<'_> {
 
     /// Copies the first queued batch into the open window, once that has room. Returns false if the
     /// batch can no longer be committed.
-    async fn append_inline(&self) -> bool {
+    async fn append_inline(&self, reason: WalReason) -> bool {
         while self.is_current() {
             match self.try_append_inline() {
                 Ok(false) | Err(ProposeError::Backlog { .. }) => {
@@ -283,6 +303,8 @@ impl Writer<'_> {
                 // The batch keeps its offsets until the partition learns of the change.
                 Err(_) => runtime::time::sleep(RECHECK_INTERVAL).await,
                 Ok(true) => {
+                    let bytes = self.partition.extents.stages().queued[0].bytes().len();
+                    self.queues.took_wal(reason, bytes);
                     self.pop(1);
                     return true;
                 }

@@ -9,7 +9,7 @@ use std::rc::Rc;
 use bytes::Bytes;
 use context::ShardContext;
 use futures_util::future::{LocalBoxFuture, join_all};
-use local_store::log::{LogError, LogStore, WRITE_BATCHES_MAX};
+use local_store::log::{AbortedTransaction, Log, LogError, LogStore, WRITE_BATCHES_MAX};
 use partition::cached_bytes;
 use raft_group::{RaftGroupId, RaftIndex};
 use record::layout;
@@ -157,7 +157,7 @@ impl Flusher {
                 batches[0] = otherwise.into();
             }
             let aborted = partition.state.borrow().transactions().aborted_among(&batches);
-            if let Err(error) = log.append(&batches, &aborted).await {
+            if let Err(error) = self.append(partition, &log, &batches, &aborted).await {
                 return self.spills.contain_failure(lock, partition, error);
             }
             partition.state.borrow_mut().mark_flushed(log.end_offset());
@@ -196,7 +196,7 @@ impl Flusher {
         };
         let stored = async {
             let log = partition.flush_log();
-            log.append(&batches, &aborted).await?;
+            self.append(partition, &log, &batches, &aborted).await?;
             // A spill log whose drive fails is kept only if nothing of it is left to sync.
             match partition.is_offline() {
                 true => log.sync().await.map(drop),
@@ -212,6 +212,19 @@ impl Flusher {
         let cached = batches.iter().map(|batch| cached_bytes(batch.len())).sum();
         self.state.push(partition, cached);
         Ok(until)
+    }
+
+    async fn append(
+        &self,
+        partition: &Partition,
+        log: &Log,
+        batches: &[Bytes],
+        aborted: &[AbortedTransaction],
+    ) -> Result<(), LogError> {
+        if log.append(batches, aborted).await?.rolled > 0 {
+            self.extent_queues.segment_rolled(partition);
+        }
+        Ok(())
     }
 
     /// Flushes the backlog, so that [`Flusher::release_caches`] can evict it.

@@ -81,6 +81,11 @@ impl Backlog {
         }
     }
 
+    /// Starts a flush before enough has accumulated for one.
+    pub(crate) fn request_flush(&self) {
+        self.wake.notify_one();
+    }
+
     /// Excludes deleted partitions from the next flush. The lists are not searched for them.
     pub(crate) fn forget(&self, partitions: &[Rc<Partition>]) {
         partitions.iter().for_each(|partition| partition.queued.set(false));

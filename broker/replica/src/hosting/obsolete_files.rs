@@ -5,7 +5,7 @@ use local_store::log::{LogStore, Proof, RenameReason};
 use metadata::{Image, TopicId};
 use runtime::Mutant;
 
-use crate::extents::queue::STARTING_BATCH_DIVISOR;
+use crate::extents::route::STARTING_BATCH_DIVISOR;
 use crate::partitions::partition::Partition;
 
 /// Tells the shard's logs which of the files that they find are obsolete.

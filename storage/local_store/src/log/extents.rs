@@ -70,6 +70,19 @@ pub struct UncommittedExtents {
     pub leader_epoch: i32,
 }
 
+/// Why a log takes no extent now.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ExtentObstacle {
+    /// The active segment is newer than the last checkpoint.
+    NewSegment,
+    /// The active segment is about to be rolled.
+    FullSegment,
+    /// The log has failed, is offline or was deleted.
+    Closed,
+    /// Extents were discarded or restored, and the batches before their end are not appended yet.
+    EarlierExtents,
+}
+
 impl Log {
     /// The offset and the position after everything that was appended or written ahead.
     pub fn extents_end(&self) -> (i64, u32) {
@@ -77,14 +90,27 @@ impl Log {
         (end.end_offset, end.active.log_bytes)
     }
 
-    /// Whether [`Log::write_extent`] may succeed now.
-    pub fn accepts_extents(&self) -> bool {
+    /// Whether appending this many bytes would roll the active segment for its size.
+    pub fn rolls_within(&self, bytes: usize) -> bool {
         let inner = self.inner.borrow();
-        !self.extents_await_checkpoint()
-            && !inner.extents.is_full
-            && !inner.segments.needs_roll()
-            && self.dir.check().is_ok()
-            && inner.extents.ahead.as_ref().is_none_or(|ahead| ahead.is_in_file && ahead.is_exact)
+        inner.segments.state().active.log_bytes as usize + bytes
+            > inner.config.segment_bytes as usize
+    }
+
+    /// What would keep [`Log::write_extent`] from writing now.
+    pub fn extent_obstacle(&self) -> Option<ExtentObstacle> {
+        let Inner { extents, segments, checkpointed, .. } = &*self.inner.borrow();
+        if checkpointed.active_base() != segments.state().active.base_offset {
+            Some(ExtentObstacle::NewSegment)
+        } else if self.dir.check().is_err() {
+            Some(ExtentObstacle::Closed)
+        } else if extents.is_full || segments.needs_roll() {
+            Some(ExtentObstacle::FullSegment)
+        } else if extents.ahead.as_ref().is_some_and(|ahead| !ahead.is_in_file || !ahead.is_exact) {
+            Some(ExtentObstacle::EarlierExtents)
+        } else {
+            None
+        }
     }
 
     /// Whether a batch directly follows uncommitted extents of its own leader epoch.
@@ -121,11 +147,6 @@ impl Log {
         }
     }
 
-    /// Whether the active segment is newer than the last checkpoint.
-    pub fn extents_await_checkpoint(&self) -> bool {
-        self.inner.borrow().checkpointed.active_base() != self.state().active.base_offset
-    }
-
     /// Writes and syncs `extent`, which holds whole stamped batches. `earlier` are the committed
     /// batches before it, from [`Log::extents_end`] or below; those that the file lacks are written
     /// too.
@@ -149,7 +170,7 @@ impl Log {
         let (base_offset, leader_epoch) = (first.base_offset, first.partition_leader_epoch);
         let follows =
             start.uncommitted.is_none() || self.continues_extents(base_offset, leader_epoch);
-        if !self.accepts_extents() || !follows {
+        if self.extent_obstacle().is_some() || !follows {
             return Ok(false);
         }
         let is_written = |batch: &Bytes| {

@@ -90,7 +90,7 @@ pub use dir_batches::{FirstBatch, LastBatch, first_batch_in, last_batch_in, last
 pub use dir_bytes::{SegmentBytes, bytes_from};
 pub use epoch_cache::restore_epochs;
 pub use error::LogError;
-pub use extents::{SegmentPosition, UncommittedExtents, read_extent};
+pub use extents::{ExtentObstacle, SegmentPosition, UncommittedExtents, read_extent};
 pub use file_check::Probe;
 pub use file_names::{PARTITION_METADATA, STRAY_DIR_SUFFIX, UNCONFIRMED_DIR_SUFFIX};
 pub use holes::{HoleKind, Holes};

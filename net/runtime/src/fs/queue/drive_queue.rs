@@ -46,14 +46,14 @@ struct State {
     large_commits_ended: u64,
     /// [`Scheduler::saturations`] at the end of the last small commit.
     saturations_seen: u64,
-    last_piece_end: Option<Instant>,
+    last_bulk_end: Option<Instant>,
 }
 
 impl State {
     fn release(&mut self, ticket: Ticket) {
         let Some(bytes) = self.scheduler.release(ticket) else { return };
         let now = Instant::now();
-        self.last_piece_end = Some(now);
+        self.last_bulk_end = Some(now);
         self.budget.throughput.piece_ended(now, bytes, self.scheduler.is_idle());
     }
 }
@@ -73,11 +73,11 @@ pub struct DriveStats {
     pub classes: [ClassStats; IoClass::ALL.len()],
 }
 
-/// Whether a drive completes its queued work.
+/// Whether a drive completes its bulk work.
 #[derive(Clone, Copy, Debug)]
 pub struct DriveProgress {
-    /// When the drive last completed a piece of queued work.
-    pub last_piece_end: Option<Instant>,
+    /// When the drive last completed a piece of queued work or a large commit.
+    pub last_bulk_end: Option<Instant>,
 }
 
 /// Reports the progress of one drive, and keeps no file on it open.
@@ -86,7 +86,7 @@ pub struct DriveWatch(pub(crate) Arc<DriveQueue>);
 impl DriveWatch {
     /// The drive's progress now.
     pub fn progress(&self) -> DriveProgress {
-        DriveProgress { last_piece_end: self.0.state().last_piece_end }
+        DriveProgress { last_bulk_end: self.0.state().last_bulk_end }
     }
 
     /// The number of commits and pieces of bulk writes that the drive has completed; on any thread.
@@ -258,6 +258,9 @@ impl Commit<'_> {
         self.queue.count_completed_write();
         let mut state = self.queue.state();
         self.count_end(&mut state);
+        if self.is_large {
+            state.last_bulk_end = Some(Instant::now());
+        }
 
         // No budget would shorten the wait for another shard's large commit.
         if state.large_commits_begun != self.large_commits_ended {
