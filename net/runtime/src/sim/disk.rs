@@ -56,6 +56,8 @@ pub struct Disk {
     faults: DiskFaults,
     rules: Vec<FaultRule>,
     operations: u64,
+    /// The pattern of the paths whose syncs are counted, and their number.
+    counted_syncs: Option<(&'static str, u64)>,
     crash_at: Option<(u64, Crash)>,
     pub(super) observer: Option<Rc<dyn DiskObserver>>,
     pub(super) drives: BTreeMap<PathBuf, Rc<Drive>>,
@@ -70,6 +72,7 @@ impl Disk {
             faults,
             rules: Vec::new(),
             operations: 0,
+            counted_syncs: None,
             crash_at: None,
             observer: None,
             drives: BTreeMap::new(),
@@ -105,6 +108,23 @@ impl Disk {
     /// Operations that change the disk so far: writes, syncs and changes of names.
     pub fn operations(&self) -> u64 {
         self.operations
+    }
+
+    /// Starts counting the syncs of the files and directories that match `pattern`.
+    pub fn count_syncs(&mut self, pattern: &'static str) {
+        self.counted_syncs = Some((pattern, 0));
+    }
+
+    /// The syncs since [`Disk::count_syncs`].
+    pub fn counted_syncs(&self) -> u64 {
+        self.counted_syncs.map_or(0, |(_, count)| count)
+    }
+
+    /// Counts a sync of `path` that is about to begin.
+    pub(super) fn note_sync(&mut self, path: &Path) {
+        if let Some((pattern, count)) = &mut self.counted_syncs {
+            *count += u64::from(matches(pattern, &path.to_string_lossy()));
+        }
     }
 
     /// The content of a file as running code sees it.

@@ -57,6 +57,9 @@ pub(super) async fn operate(
         {
             kernel.schedule_crash(kernel.location(), crash);
         }
+        if operation == DiskOperation::Sync {
+            disk.note_sync(path);
+        }
         let faults = disk.faults().clone();
         let (range, error) = match operation {
             DiskOperation::Read => (faults.read, faults.read_error),

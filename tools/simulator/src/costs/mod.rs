@@ -3,6 +3,7 @@
 
 mod busy_drive;
 mod distant_store;
+mod extents;
 mod fetches;
 mod hosts;
 mod large_host;
