@@ -121,13 +121,13 @@ pub struct Args {
     /// Rounds, in each of which every side has one turn on new nodes
     #[arg(long)]
     pub blocks: Option<usize>,
-    /// Records per second of the latency scenarios; megabytes of `link` and `import`
+    /// Records per second of the latency and cost scenarios; megabytes of `link` and `import`
     #[arg(long, value_delimiter = ',')]
     rate: Vec<u32>,
     /// Records per second in `many-producers`, `deletion` and `elections`, at least 500
     #[arg(long, value_parser = clap::value_parser!(u32).range(500..))]
     total_rate: Option<u32>,
-    /// The sizes of a scenario that scales: its partitions, topics, keys or clients
+    /// The sizes of a scenario that scales: its partitions, topics, keys, clients or shards
     #[arg(long, value_delimiter = ',')]
     partitions: Vec<i32>,
     /// How leaders fail in the scenario `failover`

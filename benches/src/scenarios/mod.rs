@@ -2,6 +2,7 @@
 
 mod clusters;
 mod consumers;
+mod costs;
 mod diagnostics;
 mod http;
 mod latencies;

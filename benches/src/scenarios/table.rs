@@ -10,6 +10,7 @@ use crate::scenarios::clusters::{
 use crate::scenarios::consumers::{
     backlog, catch_up, full_fetch, groups, large_assignment, late_consumer, share_group,
 };
+use crate::scenarios::costs;
 use crate::scenarios::diagnostics::{agreement, hot_path, polls};
 use crate::scenarios::http::{
     console_search, gateway_bulk, gateway_devices, gateway_viewers, registry,
@@ -179,7 +180,8 @@ pub const SCENARIOS: &[Scenario] = &[
     )
     .headline(LATENCY)
     .rehearsed()
-    .on_cluster(),
+    .on_cluster()
+    .also_remote(),
     both("replicated", 4, Shared(replicated::run), "1 MiB batches with three replicas")
         .headline(INGEST)
         .on_cluster(),
@@ -215,6 +217,24 @@ pub const SCENARIOS: &[Scenario] = &[
     ours("shards", 22, Own(shards::run), "small records with and without a hop between shards")
         .headline(&["produce p50"])
         .on_nodes(1),
+    ours(
+        "cost-librdkafka",
+        106,
+        Own(costs::librdkafka::run),
+        "300 keyed records/s on 1, 4 and 16 shards, with TLS",
+    ),
+    ours(
+        "cost-java",
+        107,
+        Own(costs::java::run),
+        "1,000 keyed records/s on 1, 4 and 16 shards, with TLS",
+    ),
+    ours(
+        "cost-bulk",
+        108,
+        Own(costs::bulk::run),
+        "20,000 records/s without keys on 1, 4 and 16 shards, with TLS",
+    ),
     both("busy", 25, Own(busy::run), "250 small records a second beside each neighbour"),
     both(
         "many-partitions",

@@ -75,7 +75,8 @@ impl Cluster {
         ))
     }
 
-    fn authority_file(&self) -> PathBuf {
+    /// The certificate that clients of the TLS listeners must trust.
+    pub fn authority_file(&self) -> PathBuf {
         self.dir().join("ca.pem")
     }
 
@@ -121,6 +122,17 @@ impl Cluster {
     /// The sum of a metric, or of one of its series, over all nodes.
     pub fn metric(&self, name: &str) -> Result<f64> {
         sum_of(name, &self.scrape()?)
+    }
+
+    /// Like [`Cluster::metric`], for several metrics of one scrape.
+    pub fn metrics<const N: usize>(&self, names: [&str; N]) -> Result<[f64; N]> {
+        let page = self.scrape()?;
+
+        let mut sums = [0.0; N];
+        for (sum, name) in sums.iter_mut().zip(names) {
+            *sum = sum_of(name, &page)?;
+        }
+        Ok(sums)
     }
 }
 
