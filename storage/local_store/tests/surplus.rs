@@ -111,6 +111,20 @@ fn an_extent_that_was_never_committed_is_truncated_unless_extents_are_ruled_out(
 }
 
 #[test]
+fn extents_that_were_flushed_after_the_last_checkpoint_are_kept() {
+    runtime::block_on(async {
+        let replica = Replica::new(LogConfig::default());
+        let checkpointed = replica.commit(2).await;
+        for _ in 0..2 {
+            replica.write_ahead().await;
+            replica.log.append(&[replica.next_batch()], &[]).await.unwrap();
+            replica.log.sync_batches().await.unwrap();
+        }
+        assert_eq!(replica.restart(checkpointed, |_| ()).await, [2, 3]);
+    });
+}
+
+#[test]
 fn the_first_batch_of_an_emptied_log_is_kept_only_if_it_was_committed() {
     for (is_committed, is_reopened) in [(false, false), (false, true), (true, false), (true, true)]
     {

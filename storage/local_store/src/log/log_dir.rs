@@ -195,10 +195,21 @@ impl LogDir {
         position: u64,
         bufs: Vec<Bytes>,
     ) -> Result<(), LogError> {
-        let (file, path) = self.open(base, kind, true).await?;
-        file.write_vectored_at(position, bufs).await.map_err(|e| self.write_failed(&path, e))?;
+        self.write_untracked(base, kind, position, bufs).await?;
         self.update_dirty(|dirty| dirty.mark(base, kind));
         Ok(())
+    }
+
+    /// Like [`LogDir::write`], for bytes that no state relies on, and so no sync has to cover.
+    pub async fn write_untracked(
+        &self,
+        base: i64,
+        kind: FileKind,
+        position: u64,
+        bufs: Vec<Bytes>,
+    ) -> Result<(), LogError> {
+        let (file, path) = self.open(base, kind, true).await?;
+        file.write_vectored_at(position, bufs).await.map_err(|e| self.write_failed(&path, e))
     }
 
     pub async fn truncate(&self, base: i64, kind: FileKind, bytes: u64) -> Result<(), LogError> {

@@ -245,6 +245,19 @@ impl Log {
         *self.inner.borrow().segments.state()
     }
 
+    /// Writes the pending entries of the offset index, and keeps them pending. If the WAL is put
+    /// back, they show that the batches were committed (`surplus.rs`).
+    pub(super) async fn write_index_ahead(&self) -> Result<(), LogError> {
+        let entries = Bytes::copy_from_slice(&self.inner.borrow().segments.pending().index);
+        if entries.is_empty() {
+            return Ok(());
+        }
+
+        let active = self.state().active;
+        let position = u64::from(active.index_bytes) - entries.len() as u64;
+        self.dir.write_untracked(active.base_offset, FileKind::Index, position, vec![entries]).await
+    }
+
     /// Writes pending index bytes to the files of the active segment, which exist afterwards.
     pub(super) async fn flush_indexes(&self) -> Result<(), LogError> {
         let (pending, active) = {

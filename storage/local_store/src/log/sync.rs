@@ -19,8 +19,14 @@ use super::file_check::verify_active_segment;
 use super::file_names::{FileKind, LEADER_EPOCH_CHECKPOINT};
 use super::partition_log::Log;
 use super::producers::Rebuild;
-use super::segments::Segments;
 use super::state::LogState;
+
+/// What a sync does with the entries of the offset index and the time index that are due.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Indexes {
+    Synced,
+    WrittenAhead,
+}
 
 /// A log's writes that are not synced yet.
 pub(super) struct Unsynced<'a> {
@@ -44,21 +50,32 @@ impl Log {
     /// written since its last sync costs nothing. After a failed sync ([`LogError::Failed`]) the
     /// log rejects writes until it is taken offline and reopened.
     pub fn sync(&self) -> LocalBoxFuture<'_, Result<LogState, LogError>> {
-        self.sync_with(Segments::are_indexes_due)
+        self.sync_with(Indexes::Synced)
     }
 
-    /// Advances [`Log::synced_state`] over everything appended so far, and leaves the offset index
-    /// and the time index to the next [`Log::sync`]. After extents alone, that syncs no file.
+    /// Advances [`Log::synced_state`] over everything appended so far, and leaves the sync of the
+    /// offset index and the time index to the next [`Log::sync`]. After extents alone, that syncs no file.
     pub async fn sync_batches(&self) -> Result<(), LogError> {
-        self.sync_with(Segments::has_pending_aborts).await?;
+        self.sync_with(Indexes::WrittenAhead).await?;
         // If the write of an extent has failed the log meanwhile, the state has not advanced.
         self.dir.check()
     }
 
-    fn sync_with(
-        &self,
-        writes_indexes: fn(&Segments) -> bool,
-    ) -> LocalBoxFuture<'_, Result<LogState, LogError>> {
+    async fn write_indexes(&self, indexes: Indexes) -> Result<(), LogError> {
+        let are_due = self.inner.borrow().segments.are_indexes_due();
+        let has_aborts = self.inner.borrow().segments.has_pending_aborts();
+        if !are_due {
+            return Ok(());
+        }
+
+        if indexes == Indexes::Synced || has_aborts {
+            self.flush_indexes().await
+        } else {
+            self.write_index_ahead().await
+        }
+    }
+
+    fn sync_with(&self, indexes: Indexes) -> LocalBoxFuture<'_, Result<LogState, LogError>> {
         Box::pin(async move {
             let unsynced = {
                 let _permit = self.lock().await?;
@@ -66,9 +83,7 @@ impl Log {
                     return Ok(Unsynced::of(self).made_durable());
                 }
                 verify_active_segment(&self.dir, self.state().active).await?;
-                if writes_indexes(&self.inner.borrow().segments) {
-                    self.flush_indexes().await?;
-                }
+                self.write_indexes(indexes).await?;
                 self.write_epochs().await?;
                 Unsynced::of(self)
             };
