@@ -5,7 +5,8 @@
 //!
 //! An abandoned extent is written twice more, to the WAL and in a flush. That helps if the disk or the
 //! file hangs. On a busy drive it would lengthen the queue, until every extent is abandoned. Large
-//! WAL writes therefore count as progress: after one stall, they are most of the drive's work.
+//! WAL writes that keep the drive busy therefore count as progress: after one stall, they are most of
+//! its work.
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;

@@ -47,9 +47,19 @@ struct State {
     /// [`Scheduler::saturations`] at the end of the last small commit.
     saturations_seen: u64,
     last_bulk_end: Option<Instant>,
+    last_large_commit_end: Option<Instant>,
 }
 
 impl State {
+    /// Large commits count as bulk work only while they keep the drive busy half of the time. Fewer
+    /// do not explain why another write has not ended.
+    fn large_commit_ended(&mut self, now: Instant, latency: Duration) {
+        let previous = self.last_large_commit_end.replace(now);
+        if previous.is_some_and(|previous| now <= previous + 2 * latency) {
+            self.last_bulk_end = Some(now);
+        }
+    }
+
     fn release(&mut self, ticket: Ticket) {
         let Some(bytes) = self.scheduler.release(ticket) else { return };
         let now = Instant::now();
@@ -76,7 +86,7 @@ pub struct DriveStats {
 /// Whether a drive completes its bulk work.
 #[derive(Clone, Copy, Debug)]
 pub struct DriveProgress {
-    /// When the drive last completed a piece of queued work or a large commit.
+    /// When the drive last completed a piece of queued work, or one of a run of large commits.
     pub last_bulk_end: Option<Instant>,
 }
 
@@ -259,7 +269,7 @@ impl Commit<'_> {
         let mut state = self.queue.state();
         self.count_end(&mut state);
         if self.is_large {
-            state.last_bulk_end = Some(Instant::now());
+            state.large_commit_ended(Instant::now(), latency);
         }
 
         // No budget would shorten the wait for another shard's large commit.
@@ -291,5 +301,26 @@ impl Drop for Commit<'_> {
         if !self.has_ended {
             self.count_end(&mut self.queue.state());
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Whether commits of 10 ms that end at this interval count as the drive's bulk work.
+    fn counts_as_bulk(interval_ms: u64) -> bool {
+        let mut state = State::default();
+        for nth in 1..5 {
+            let now = Instant::from_nanos(nth * interval_ms * 1_000_000);
+            state.large_commit_ended(now, Duration::from_millis(10));
+        }
+        state.last_bulk_end.is_some()
+    }
+
+    #[test]
+    fn large_commits_count_as_progress_only_while_they_keep_the_drive_busy() {
+        assert!(counts_as_bulk(12));
+        assert!(!counts_as_bulk(100));
     }
 }
