@@ -7,7 +7,7 @@
 //!
 //! | a sleep ends | system calls |
 //! |---|---|
-//! | within [`EXAMINED_SLEEP_NS_MIN`], or punctually by its timer | none |
+//! | within [`EXAMINED_SLEEP_NS_MIN`], or punctually by its timer | none, until the timers' delays add up |
 //! | by an event | one for the wait for a CPU; none on an idle shard |
 //! | late, by a signal, or by an event after [`STOP_CHECK_NS_MIN`] | all counters, and the stops |
 
@@ -63,7 +63,10 @@ pub(super) struct StallDetector<C> {
     unsampled_sleeps: u32,
     /// The sleeps since `usage.queued_ns` was read.
     unqueried_sleeps: u32,
-    /// One of those was long and ended by an event, so it may hide a wait for a CPU.
+    /// By how much the timers of those sleeps were late.
+    late_timers_ns: u64,
+    /// Those sleeps may hide a wait for a CPU: one was long and ended by an event, or the timers were
+    /// late by half a pause.
     has_unexamined_sleep: bool,
     limiter: StallLog,
 }
@@ -79,6 +82,7 @@ impl<C: Counters> StallDetector<C> {
             unsampled_ns: SAMPLE_INTERVAL_NS,
             unsampled_sleeps: 0,
             unqueried_sleeps: 0,
+            late_timers_ns: 0,
             has_unexamined_sleep: false,
             limiter: StallLog::default(),
         }
@@ -108,6 +112,7 @@ impl<C: Counters> StallDetector<C> {
         }
 
         self.count_wait(slept_ns, end);
+        self.late_timers_ns += slept_ns.saturating_sub(timeout_ns);
 
         let may_hide_delay = is_long && end == WaitEnd::Event;
         if may_hide_delay && !self.is_idle() {
@@ -115,7 +120,7 @@ impl<C: Counters> StallDetector<C> {
         } else if self.unqueried_sleeps >= UNSAMPLED_SLEEPS_MAX {
             self.read_undisturbed(Self::read_run_queue);
         } else {
-            self.has_unexamined_sleep |= may_hide_delay;
+            self.has_unexamined_sleep |= may_hide_delay || self.late_timers_ns >= PAUSE_NS_MIN / 2;
         }
     }
 
@@ -275,6 +280,7 @@ impl<C: Counters> StallDetector<C> {
     fn read_run_queue(&mut self) {
         self.usage.queued_ns = self.counters.queued_ns();
         self.unqueried_sleeps = 0;
+        self.late_timers_ns = 0;
         self.has_unexamined_sleep = false;
     }
 

@@ -104,7 +104,7 @@ fn on_new_thread<T: Send>(test: impl FnOnce() -> T + Send) -> T {
 }
 
 #[test]
-fn a_sleep_takes_an_eighth_of_a_system_call_unless_a_record_may_have_waited_for_its_end() {
+fn a_sleep_takes_a_fraction_of_a_system_call_unless_a_record_may_have_waited_for_its_end() {
     let calls_of_160 = |start: fn() -> Shard, ns, end| {
         on_new_thread(|| {
             let mut shard = start();
@@ -116,9 +116,21 @@ fn a_sleep_takes_an_eighth_of_a_system_call_unless_a_record_may_have_waited_for_
 
     assert_eq!(calls_of_160(Shard::idle, TIMEOUT_NS + 60 * US, WaitEnd::Timeout), 20);
     assert_eq!(calls_of_160(Shard::idle, 20 * MS, WaitEnd::Event), 20);
-    assert_eq!(calls_of_160(Shard::writing, TIMEOUT_NS + 60 * US, WaitEnd::Timeout), 20);
+    assert_eq!(calls_of_160(Shard::writing, TIMEOUT_NS + 60 * US, WaitEnd::Timeout), 41);
     assert_eq!(calls_of_160(Shard::writing, 300 * US, WaitEnd::Event), 20);
     assert_eq!(calls_of_160(Shard::writing, 3 * MS, WaitEnd::Event), 170);
+}
+
+#[test]
+fn the_small_delays_of_many_timers_do_not_add_up_to_a_pause() {
+    on_new_thread(|| {
+        let mut shard = Shard::writing();
+        for _ in 0..10 {
+            shard.sleep(TIMEOUT_NS + 100 * US, 100 * US, WaitEnd::Timeout);
+        }
+        shard.sleep(3 * MS, 0, WaitEnd::Event);
+        assert_eq!(shard.pauses(), []);
+    });
 }
 
 #[test]
