@@ -33,6 +33,8 @@ enum Ending {
     CommitAndPeek,
     LostResponse,
     Abort,
+    /// Ends any replay before the group has responded.
+    AbortAndEndReplay,
     RecordsExpire,
     TransactionExpires,
     Crash,
@@ -61,7 +63,16 @@ fn step() -> impl Strategy<Value = Step> {
     use {Ending::*, GoLive::*, Style::*};
     let style = select(&[Transact, BeginFirst, ReadFirst][..]);
     let ending = select(
-        &[Commit, CommitAndPeek, LostResponse, Abort, RecordsExpire, TransactionExpires, Crash][..],
+        &[
+            Commit,
+            CommitAndPeek,
+            LostResponse,
+            Abort,
+            AbortAndEndReplay,
+            RecordsExpire,
+            TransactionExpires,
+            Crash,
+        ][..],
     );
     let go_live = select(&[ReadOn, Seek, Reassign, ReadAheadAndReturn][..]);
     prop_oneof![
@@ -162,14 +173,20 @@ impl Matcher {
     fn fill(&mut self, style: Style, count: u64, ending: Ending) {
         let rejections = |api, code| vec![(api, Fault::Reject(code)); 99];
         self.world.faults = match ending {
-            Ending::Commit | Ending::CommitAndPeek | Ending::Abort => Vec::new(),
+            Ending::Commit | Ending::CommitAndPeek | Ending::Abort | Ending::AbortAndEndReplay => {
+                Vec::new()
+            }
             Ending::LostResponse => vec![(ApiKey::EndTxn, Fault::Cut(0))],
             Ending::RecordsExpire => rejections(ApiKey::Produce, ErrorCode::NotEnoughReplicas),
             Ending::TransactionExpires | Ending::Crash => {
                 rejections(ApiKey::EndTxn, ErrorCode::ConcurrentTransactions)
             }
         };
-        self.submit(style, count, ending == Ending::Abort);
+        self.submit(style, count, matches!(ending, Ending::Abort | Ending::AbortAndEndReplay));
+        if ending == Ending::AbortAndEndReplay {
+            end_replay(&mut self.world).unwrap();
+            self.has_open_replay = false;
+        }
         if ending == Ending::CommitAndPeek {
             let next = self.filled + count;
             self.take(next..next + 1);

@@ -119,29 +119,25 @@ fn a_partition_stays_a_reference_through_an_abort_but_not_once_it_was_input() {
 
 #[test]
 fn a_job_that_starts_below_the_groups_offset_gets_its_aborted_input_again() {
-    for sends_offsets in [false, true] {
-        let mut world = restarted();
-        for _ in 0..2 {
-            take(&mut world, 0..2);
-            begin(&mut world);
-            world.send(1, 0..2);
-            if sends_offsets {
-                send_offsets(&mut world);
-            }
-            world.session.producer(0).abort_transaction().unwrap();
-            assert_eq!(position(&mut world), Some(0));
-            world.run_ms(500);
-        }
-
+    let mut world = restarted();
+    for _ in 0..2 {
         take(&mut world, 0..2);
         begin(&mut world);
+        world.send(1, 0..2);
         send_offsets(&mut world);
-        assert!(commits(&mut world));
-        take(&mut world, 2..6);
-        begin(&mut world);
-        abort(&mut world);
-        assert_eq!(world.read(), [2, 3, 4, 5]);
+        world.session.producer(0).abort_transaction().unwrap();
+        assert_eq!(position(&mut world), Some(0));
+        world.run_ms(500);
     }
+
+    take(&mut world, 0..2);
+    begin(&mut world);
+    send_offsets(&mut world);
+    assert!(commits(&mut world));
+    take(&mut world, 2..6);
+    begin(&mut world);
+    abort(&mut world);
+    assert_eq!(world.read(), [2, 3, 4, 5]);
 }
 
 #[test]
@@ -166,7 +162,15 @@ fn an_abort_returns_to_the_end_of_a_replay_whatever_the_group_has() {
 type Program = fn(&mut World);
 
 /// Each with its first input if the records before were a replay.
-const AMBIGUOUS: [(Program, u64); 4] = [
+const AMBIGUOUS: [(Program, u64); 5] = [
+    (
+        |world| {
+            take(world, 0..2);
+            begin(world);
+            world.send(1, 0..2);
+        },
+        2,
+    ),
     (
         |world| {
             take(world, 0..4);
@@ -195,7 +199,7 @@ const AMBIGUOUS: [(Program, u64); 4] = [
             seek(world, Start::Offset(2));
             begin(world);
         },
-        4,
+        2,
     ),
 ];
 
@@ -274,6 +278,7 @@ fn a_commit_does_not_cover_the_records_after_a_later_seek() {
         take(&mut world, 0..2);
         if !begins_first {
             begin(&mut world);
+            send_offsets(&mut world);
         }
         abort(&mut world);
         assert_eq!(world.read(), Vec::from_iter(0..6));
@@ -281,24 +286,141 @@ fn a_commit_does_not_cover_the_records_after_a_later_seek() {
 }
 
 #[test]
-fn an_older_group_offset_is_not_taken_for_a_commit_with_an_unknown_outcome() {
-    for (committed, first) in [(4, 0), (2, 2)] {
-        let mut world = reader(in_group());
-        append(&mut world, 0, 0..6);
-        world.run_ms(500);
+fn an_abort_does_not_undo_a_forward_seek_that_followed_the_offsets_of_a_commit() {
+    for (read_ahead, first) in [(0, 4), (1, 2)] {
+        let mut world = replayer();
+        begin(&mut world);
         take(&mut world, 0..2);
+        send_offsets(&mut world);
+        take(&mut world, 2..2 + read_ahead);
+        seek(&mut world, Start::Offset(4));
+        take(&mut world, 4..5);
+        assert!(commits(&mut world));
 
-        let mut writer = World::new(transactional(options()));
-        begin(&mut writer);
-        let offsets = world.session.consumer().offsets().unwrap();
-        writer.session.producer(0).send_offsets(offsets).unwrap();
-        writer.fault(ApiKey::EndTxn, Fault::Replace(Vec::new()));
-        writer.session.producer(0).commit_transaction().unwrap();
-        writer.run_ms(500);
-        drop(writer);
-
-        world.brokers.coordinators.committed.insert(0, committed);
-        world.run_ms(500);
+        begin(&mut world);
+        abort(&mut world);
         assert_eq!(world.read(), Vec::from_iter(first..6));
     }
+}
+
+#[test]
+fn a_replay_ends_after_an_abort_whether_or_not_the_group_has_responded() {
+    // With its offsets, the transaction may have had record 4 as its input.
+    let cases = [(None, false, 5), (Some((0, 4)), false, 5), (Some((0, 4)), true, 4)];
+    for (committed, sends_offsets, first) in cases {
+        for delay_ms in [None, Some(500)] {
+            let mut world = replayer();
+            world.brokers.coordinators.committed.extend(committed);
+            take(&mut world, 0..5);
+            begin(&mut world);
+            if sends_offsets {
+                send_offsets(&mut world);
+            }
+            world.session.producer(0).abort_transaction().unwrap();
+            if let Some(delay_ms) = delay_ms {
+                world.run_ms(delay_ms);
+            }
+
+            end_replay(&mut world).unwrap();
+            world.run_ms(500);
+            assert_eq!(world.read(), Vec::from_iter(first..6));
+        }
+    }
+}
+
+#[test]
+fn ending_a_replay_does_not_resume_a_partition_that_the_application_has_paused() {
+    for takes_error in [false, true] {
+        let mut world = restarted();
+        take(&mut world, 0..4);
+        begin(&mut world);
+        abort(&mut world);
+        if takes_error {
+            stop_cause(&mut world);
+        }
+
+        world.session.consumer().pause(world.topic.partition(0)).unwrap();
+        end_replay(&mut world).unwrap();
+        world.run_ms(500);
+        assert_eq!(world.next_number(), Ok(None));
+
+        world.session.consumer().resume(world.topic.partition(0)).unwrap();
+        world.run_ms(500);
+        assert_eq!(world.read(), [4, 5]);
+    }
+}
+
+/// Has records 0 to 5 and no producer, and has looked up the group's offset if `knows_offset`.
+fn job(committed: i64, knows_offset: bool) -> World {
+    let mut world = reader(in_group());
+    append(&mut world, 0, 0..6);
+    world.brokers.coordinators.committed.insert(0, committed);
+    if knows_offset {
+        seek(&mut world, Start::Committed);
+    }
+    world
+}
+
+/// Returns a producer that has requested the commit of the job's offsets, and gets no response.
+fn commit_in_doubt(job: &mut World) -> World {
+    let mut writer = World::new(transactional(options()));
+    begin(&mut writer);
+    writer.session.producer(0).send_offsets(job.session.consumer().offsets().unwrap()).unwrap();
+    writer.fault(ApiKey::EndTxn, Fault::Replace(Vec::new()));
+    writer.session.producer(0).commit_transaction().unwrap();
+    writer.run_ms(500);
+    writer
+}
+
+/// Processes these records in a commit in doubt, after which the group has the offset `after`.
+fn process_in_doubt(job: &mut World, input: std::ops::Range<u64>, after: i64) {
+    seek(job, Start::Offset(input.start as i64));
+    end_replay(job).unwrap();
+    take(job, input);
+    drop(commit_in_doubt(job));
+    job.brokers.coordinators.committed.insert(0, after);
+    job.run_ms(500);
+}
+
+#[test]
+fn a_commit_in_doubt_stops_the_partition_if_the_group_may_have_had_its_offset_before() {
+    for (end, knows_offset) in [(2, false), (2, true), (4, false), (4, true)] {
+        let mut world = job(4, knows_offset);
+        process_in_doubt(&mut world, 0..end, 4);
+        for _ in 0..2 {
+            let cause = stop_cause(&mut world);
+            assert!(cause.to_string().contains("call seek"), "{cause}");
+            assert_eq!(position(&mut world), Some(0));
+            end_replay(&mut world).unwrap();
+            world.run_ms(500);
+        }
+
+        seek(&mut world, Start::Offset(0));
+        assert_eq!(world.read(), Vec::from_iter(0..6));
+    }
+}
+
+#[test]
+fn the_group_decides_a_commit_in_doubt_of_records_that_were_new_to_it() {
+    // The transaction aborts, commits, or is followed by another client's.
+    for (after, first) in [(1, 2), (4, 4), (3, 3), (5, 5)] {
+        let mut world = job(1, true);
+        process_in_doubt(&mut world, 2..4, after);
+        assert_eq!(world.read(), Vec::from_iter(first..6));
+    }
+}
+
+#[test]
+fn a_commit_in_doubt_does_not_cover_the_records_after_a_later_seek() {
+    let mut world = job(2, true);
+    take(&mut world, 2..4);
+    let writer = commit_in_doubt(&mut world);
+    seek(&mut world, Start::Offset(0));
+    take(&mut world, 0..1);
+    drop(writer);
+
+    world.brokers.coordinators.committed.insert(0, 4);
+    world.run_ms(500);
+    assert!(stop_cause(&mut world).to_string().contains("call end_replay"));
+    assert_eq!(position(&mut world), Some(0));
 }

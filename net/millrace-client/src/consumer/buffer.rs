@@ -275,6 +275,10 @@ impl Buffer {
 fn stop(cursors: &mut Cursors, partition: TopicPartition, cause: Error) -> Error {
     if let Ok(cursor) = cursors.discard(partition) {
         cursor.is_paused = true;
+        cursor.is_paused_by_error = true;
+        if cursor.rewind_check.is_some() {
+            cursor.after_replay = None;
+        }
     }
     Error::Stopped { partition, cause: Arc::new(cause) }
 }

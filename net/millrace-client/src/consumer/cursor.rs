@@ -11,7 +11,7 @@ use record::BatchHeader;
 
 use super::commits::Positions;
 use super::progress::{Progress, Uncommitted};
-use super::replay::ReplayCheck;
+use super::rewind::RewindCheck;
 use crate::network::Serial;
 use crate::{Error, TopicPartition};
 
@@ -93,12 +93,20 @@ pub(super) struct Cursor {
     /// Where [`Start::Committed`] leads if the group has no offset: the latest rewind's target.
     pub rewound_to: Option<Position>,
     /// While this is set, the position is neither fetched nor committed.
-    pub replay_check: Option<ReplayCheck>,
+    pub rewind_check: Option<RewindCheck>,
+    /// Where `end_replay` leads after an abort has undone a replay, until the application gets a
+    /// record or the error of the check.
+    pub after_replay: Option<Start>,
+    /// The highest offset that the group can have, unless another client commits: -1 if it has
+    /// none, and `i64::MAX` until a lookup or a transaction shows it.
+    pub group_offset_max: i64,
     pub fetching: Fetching,
     /// Of the latest successful fetch.
     pub ends: Option<Ends>,
     pub fresh_end: Option<FreshEnd>,
     pub is_paused: bool,
+    /// Whether the latest pause came from an error, and not from the application.
+    pub is_paused_by_error: bool,
     /// The group wants the partition back.
     pub is_revoked: bool,
     /// A response to any other request is ignored.
@@ -191,11 +199,14 @@ impl Cursors {
             before_seek: before_seek.filter(|_| position.is_none()),
             is_denied: former.is_some_and(|it| it.is_denied),
             rewound_to: rewound.map(|it| it.from).or(former.and_then(|it| it.rewound_to)),
-            replay_check: None,
+            rewind_check: None,
+            after_replay: None,
+            group_offset_max: former.map_or(i64::MAX, |it| it.group_offset_max),
             fetching: position.map_or(Fetching::Locating(start), Fetching::From),
             ends: former.and_then(|it| it.ends),
             fresh_end: former.and_then(|it| it.fresh_end).or(asked_again),
             is_paused: false,
+            is_paused_by_error: false,
             is_revoked: revoked.is_some(),
             pending: None,
             retry_at: Duration::ZERO,
@@ -237,6 +248,7 @@ impl Cursors {
         self.progress.settle(&mut self.all);
         for (partition, (_, committed)) in positions {
             let Some(cursor) = self.all.get_mut(partition) else { continue };
+            cursor.group_offset_max = cursor.group_offset_max.max(committed.offset);
             let is_complete = cursor.position.is_none_or(|it| it.offset <= committed.offset);
             cursor.uncommitted.take_if(|_| is_complete);
             cursor.uncommitted.iter_mut().for_each(|rest| rest.advance(*committed));
@@ -246,18 +258,26 @@ impl Cursors {
     /// No abort returns to the records that were taken from the partition before a transaction.
     pub fn end_replay(&mut self, partition: TopicPartition) -> Result<(), Error> {
         self.progress.settle(&mut self.all);
-        let Cursor { uncommitted, replay_check, topic_id, .. } = *self.get(partition)?;
+        let Cursor { uncommitted, after_replay, topic_id, is_paused, is_paused_by_error, .. } =
+            *self.get(partition)?;
         if uncommitted.is_some_and(|it| self.progress.has_sent_any(partition, it)) {
             let problem = "a transaction has the offset of these records; await its event";
             return Err(Error::WrongState { problem });
         }
 
-        if let Some(position) = replay_check.and_then(|it| it.after_replay) {
-            self.set(partition, topic_id, Start::Offset(position.offset));
+        if let Some(start) = after_replay {
+            self.set(partition, topic_id, start);
         }
         let cursor = self.get(partition)?;
         cursor.drop_replay();
         cursor.is_replaying = false;
+        cursor.is_paused = is_paused;
+
+        if let Some(check) = &mut cursor.rewind_check {
+            check.is_replay_ended = true;
+            cursor.is_paused &= !is_paused_by_error;
+            self.discard(partition)?;
+        }
         Ok(())
     }
 
@@ -267,15 +287,21 @@ impl Cursors {
     pub fn rewind(&mut self) {
         self.progress.settle(&mut self.all);
         for partition in Vec::from_iter(self.all.keys().copied()) {
-            let committing = self.progress.committing(partition);
-            let Ok(cursor) = self.get(partition) else { continue };
+            let Some(cursor) = self.all.get_mut(&partition) else { continue };
+            let doubt = self.progress.give_up_commit(partition, cursor);
             cursor.before_seek = None;
             let Some(uncommitted) = cursor.uncommitted.take() else { continue };
 
+            let rewind = uncommitted.rewind(cursor.position);
+            // Once a transaction has had their offset, some of the records may be its input.
+            let replay = rewind.replay.filter(|_| !uncommitted.is_offered());
+            cursor.after_replay =
+                replay.map(|it| it.end.map_or(cursor.start, |end| Start::Offset(end.offset)));
+
             cursor.start = Start::Committed;
-            cursor.rewound_to = Some(uncommitted.from);
-            cursor.replay_check = uncommitted.replay_check(cursor.position, committing);
-            cursor.position = committing.is_none().then_some(uncommitted.from);
+            cursor.rewound_to = Some(rewind.from);
+            cursor.rewind_check = RewindCheck::new(rewind, doubt);
+            cursor.position = doubt.is_none().then_some(rewind.from);
             _ = self.discard(partition);
         }
         self.progress.on_rewound();
@@ -288,7 +314,7 @@ impl Cursors {
         let cursor = self.get(partition)?;
         cursor.generation = generation;
         cursor.fetching = match cursor.position {
-            Some(position) if cursor.replay_check.is_none() => Fetching::From(position),
+            Some(position) if cursor.rewind_check.is_none() => Fetching::From(position),
             _ => Fetching::Locating(cursor.start),
         };
         cursor.pending = None;

@@ -182,7 +182,8 @@ impl Consumer<'_> {
     ///
     /// Without this call, an abort returns to the first record. If the group's offset shows that
     /// this could repeat a replay, the partition [stops](Error::Stopped) instead. This call then
-    /// continues it at the group's offset, or at an earlier record that the transaction took.
+    /// continues it where the transaction began, or at the group's offset if that is lower. A
+    /// partition that you have [paused](Self::pause) stays paused.
     ///
     /// ```
     /// # use millrace_client::{Client, Error, Start, TopicPartition};
@@ -212,7 +213,10 @@ impl Consumer<'_> {
     /// # Errors
     /// [`Error::WrongState`] if the partition is not assigned.
     pub fn pause(&mut self, partition: TopicPartition) -> Result<(), Error> {
-        self.receiver.cursors.get(partition).map(|cursor| cursor.is_paused = true)
+        let cursor = self.receiver.cursors.get(partition)?;
+        cursor.is_paused = true;
+        cursor.is_paused_by_error = false;
+        Ok(())
     }
 
     /// Continues a partition that was paused, or stopped by an error.
@@ -236,7 +240,7 @@ impl Consumer<'_> {
                     || is_failing(metadata, it.topic))
         });
         counted
-            .filter(|(_, cursor)| cursor.replay_check.is_none())
+            .filter(|(_, cursor)| cursor.rewind_check.is_none())
             .filter_map(|(it, cursor)| {
                 Some((*it, (cursor.topic_id, cursor.position.or(cursor.before_seek)?)))
             })
@@ -296,6 +300,7 @@ impl Consumer<'_> {
             (group.coordinator.key(), group.membership()),
             positions,
             metadata,
+            &mut cursors.all,
         ))
     }
 

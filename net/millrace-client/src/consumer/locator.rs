@@ -60,7 +60,7 @@ pub(super) fn reset(
 
 fn found(partition: TopicPartition, cursor: &mut Cursor, buffer: &mut Buffer, position: Position) {
     cursor.fetching = Fetching::From(position);
-    let was_checking = cursor.replay_check.take().is_some();
+    let was_checking = cursor.rewind_check.take().is_some();
     match cursor.position {
         Some(_) if !was_checking => buffer.push(partition, cursor, Item::Reset(position)),
         _ => cursor.position = Some(position),
@@ -228,6 +228,32 @@ pub(super) fn fail_committed(cursors: &mut Cursors, buffer: &mut Buffer, error: 
     }
 }
 
+/// Continues a cursor that has waited for the group's offset, which is -1 if there is none.
+fn on_group_offset(
+    cx: &Context,
+    partition: TopicPartition,
+    cursor: &mut Cursor,
+    buffer: &mut Buffer,
+    group: Position,
+) {
+    cursor.group_offset_max = group.offset;
+    if let Some(check) = &mut cursor.rewind_check {
+        match check.resolve(group) {
+            Ok(position) => found(partition, cursor, buffer, position),
+            Err(cause) => {
+                cursor.position = Some(check.rewind.from);
+                buffer.stop(partition, cursor, cause);
+            }
+        }
+        return;
+    }
+
+    match Some(group).filter(|it| it.offset >= 0).or(cursor.rewound_to) {
+        Some(position) => found(partition, cursor, buffer, position),
+        None => fall_back(cx, partition, cursor, buffer, Error::NoCommittedOffset),
+    }
+}
+
 pub(super) fn on_committed(
     cx: &mut Context,
     cursors: &mut Cursors,
@@ -260,16 +286,7 @@ pub(super) fn on_committed(
     for (partition, code, position) in results {
         let Some(cursor) = cursors.take_pending(partition, response.serial) else { continue };
         match code.known() {
-            Code::None if position.offset >= 0 => {
-                match cursor.replay_check.as_mut().map_or(Ok(position), |it| it.resolve(position)) {
-                    Ok(position) => found(partition, cursor, buffer, position),
-                    Err(cause) => buffer.stop(partition, cursor, cause),
-                }
-            }
-            Code::None => match cursor.rewound_to {
-                Some(position) => found(partition, cursor, buffer, position),
-                None => fall_back(cx, partition, cursor, buffer, Error::NoCommittedOffset),
-            },
+            Code::None => on_group_offset(cx, partition, cursor, buffer, position),
             code if coordinator.should_retry(code) => cursor.retry_at = cx.retry_time(),
             _ => buffer.stop(partition, cursor, code.error()),
         }

@@ -15,7 +15,7 @@ mod progress;
 mod receiver;
 mod record;
 mod recreation;
-mod replay;
+mod rewind;
 mod succession;
 
 pub use cursor::Start;

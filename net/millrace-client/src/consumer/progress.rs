@@ -13,7 +13,7 @@ use super::commits::Positions;
 use super::cursor::{Cursor, Position};
 use super::member::Membership;
 use super::offsets::{Counters, Stage};
-use super::replay::ReplayCheck;
+use super::rewind::{Doubt, Replay, Rewind};
 use crate::metadata::Metadata;
 use crate::{GroupOffsets, TopicPartition};
 
@@ -32,6 +32,8 @@ pub(super) struct Uncommitted {
     last: u64,
     /// The number of the last record that was taken inside a transaction.
     last_input: u64,
+    /// The number of the last record whose offset the application has taken for a transaction.
+    last_offered: Option<u64>,
     /// Whether some were taken outside a transaction while the cursor was replaying.
     may_be_replay: bool,
     seek: Option<Seek>,
@@ -42,6 +44,8 @@ pub(super) struct Uncommitted {
 struct Seek {
     /// The number of the last record before it.
     last_record: u64,
+    /// The number of the partition's last record before it.
+    last_own_record: u64,
     /// The position before the records that were taken since.
     from: Option<Position>,
 }
@@ -60,11 +64,30 @@ impl Uncommitted {
         }
     }
 
-    /// Leaves out the records that these offsets cover, which those after a later seek are not.
-    fn settle(&mut self, offsets: &GroupOffsets, committed: Position) {
-        self.input_from.take_if(|_| self.last_input <= offsets.last_record());
-        let later_seek = self.seek.filter(|it| it.last_record >= offsets.last_record());
-        self.advance(lower(later_seek.and_then(|it| it.from), committed));
+    /// Whether the application has taken the offset of some of them for a transaction.
+    pub fn is_offered(self) -> bool {
+        self.last_offered.is_some()
+    }
+
+    /// The records that remain once these offsets commit. They cover none after a later seek.
+    fn after_commit(mut self, offsets: &GroupOffsets, committed: Position) -> Option<Uncommitted> {
+        let covered = offsets.last_record();
+        if self.last <= covered {
+            return None;
+        }
+        if covered < self.first {
+            return Some(self);
+        }
+
+        self.input_from.take_if(|_| self.last_input <= covered);
+        self.last_offered.take_if(|last| *last <= covered);
+        self.advance(match self.seek.filter(|it| it.last_record >= covered) {
+            Some(Seek { last_own_record, from: Some(from), .. }) if last_own_record <= covered => {
+                from
+            }
+            later_seek => lower(later_seek.and_then(|it| it.from), committed),
+        });
+        Some(self)
     }
 
     /// The records that remain if those before the first transactional one were a replay.
@@ -76,22 +99,18 @@ impl Uncommitted {
         Some(Uncommitted { from: input_from, may_be_replay: false, seek: None, ..self })
     }
 
-    /// What an abort at this position must check before it returns to the first record.
-    pub fn replay_check(
-        self,
-        position: Option<Position>,
-        committing: Option<i64>,
-    ) -> Option<ReplayCheck> {
+    /// What an abort at this position returns to.
+    pub fn rewind(self, position: Option<Position>) -> Rewind {
         let Uncommitted { from, input_from, .. } = self;
-        let is_all_input = input_from.or(position).is_some_and(|it| it.offset <= from.offset);
-        if !self.may_be_replay || is_all_input {
-            return None;
+        let end = input_from.or(position);
+        if !self.may_be_replay || end.is_some_and(|it| it.offset <= from.offset) {
+            return Rewind { from, replay: None };
         }
 
         let is_undivided = input_from.is_none()
             && self.seek.is_none_or(|seek| seek.from.is_some_and(|it| it.offset == from.offset));
-        let undivided_until = position.filter(|_| is_undivided).map(|it| it.offset);
-        Some(ReplayCheck { from, input_from, undivided_until, committing, after_replay: None })
+        let is_whole_input = is_undivided && self.is_offered();
+        Rewind { from, replay: Some(Replay { end, is_whole_input }) }
     }
 }
 
@@ -118,10 +137,12 @@ impl Progress {
             first: number,
             last: 0,
             last_input: 0,
+            last_offered: None,
             may_be_replay: false,
             seek: None,
         });
         all.last = number;
+        cursor.after_replay = None;
         if from.offset < all.from.offset {
             all.from = from;
         }
@@ -143,7 +164,11 @@ impl Progress {
         let is_needed =
             |seek: Seek| self.outstanding.iter().any(|it| it.last_record() <= seek.last_record);
         if !uncommitted.seek.is_some_and(is_needed) {
-            uncommitted.seek = Some(Seek { last_record: self.counters.records(), from: None });
+            uncommitted.seek = Some(Seek {
+                last_record: self.counters.records(),
+                last_own_record: uncommitted.last,
+                from: None,
+            });
         }
     }
 
@@ -161,7 +186,13 @@ impl Progress {
         member: (&str, Membership),
         positions: Positions,
         metadata: &Metadata,
+        cursors: &mut BTreeMap<TopicPartition, Cursor>,
     ) -> GroupOffsets {
+        // The positions include every partition that has uncommitted records.
+        for uncommitted in cursors.values_mut().filter_map(|it| it.uncommitted.as_mut()) {
+            uncommitted.last_offered = Some(uncommitted.last);
+        }
+
         let offsets = GroupOffsets::new(member, positions, metadata, &self.counters, self.aborts);
         self.outstanding.push(offsets.clone());
         self.invalidate_unsent();
@@ -182,13 +213,10 @@ impl Progress {
                 return !is_final || offsets.is_at(Stage::Committing);
             }
             for (partition, (_, position)) in offsets.positions() {
-                let Some(Cursor { uncommitted, .. }) = cursors.get_mut(partition) else { continue };
-                uncommitted.take_if(|it| it.last <= offsets.last_record());
-                if let Some(rest) =
-                    uncommitted.as_mut().filter(|it| it.first <= offsets.last_record())
-                {
-                    rest.settle(offsets, *position);
-                }
+                let Some(cursor) = cursors.get_mut(partition) else { continue };
+                cursor.uncommitted =
+                    cursor.uncommitted.and_then(|it| it.after_commit(offsets, *position));
+                cursor.group_offset_max = position.offset;
             }
             false
         });
@@ -208,10 +236,20 @@ impl Progress {
         self.including(partition).any(|it| it.is_at(stage))
     }
 
-    /// The partition's offset in a commit whose outcome is unknown.
-    pub fn committing(&self, partition: TopicPartition) -> Option<i64> {
+    /// Notes that the partition's commit, if one is under way, will have no known outcome. Returns
+    /// it if it covers uncommitted records.
+    pub fn give_up_commit(&self, partition: TopicPartition, cursor: &mut Cursor) -> Option<Doubt> {
         let offsets = self.including(partition).filter(|it| it.is_at(Stage::Committing)).last()?;
-        offsets.positions().get(&partition).map(|(_, position)| position.offset)
+        let (_, committed) = *offsets.positions().get(&partition)?;
+        let group_offset_max = cursor.group_offset_max;
+        cursor.group_offset_max = group_offset_max.max(committed.offset);
+
+        let uncommitted = cursor.uncommitted.filter(|it| it.first <= offsets.last_record())?;
+        let if_committed = match uncommitted.after_commit(offsets, committed) {
+            Some(rest) => rest.rewind(cursor.position),
+            None => Rewind { from: cursor.position.unwrap_or(committed), replay: None },
+        };
+        Some(Doubt { offset: committed.offset, group_offset_max, if_committed })
     }
 
     /// Whether a transaction has an offset that covers some of these records.
