@@ -103,6 +103,7 @@ public final class User {
 
         ConsumerRecord record = take(client, client::nextRecord);
         Bytes value = record.value();
+        readTogether(record, value);
         expect(CompletableFuture.supplyAsync(() -> take(client, client::nextRecord).value().getLong(0)).join(), 2L);
         thrown(IllegalStateException.class, () -> value.getLong(0));
 
@@ -119,6 +120,15 @@ public final class User {
         };
         expect(thrown(MillraceException.class, () -> client.setLogin(options)).status(), Millrace.ERROR_INVALID);
         client.poll();
+    }
+
+    private static void readTogether(ConsumerRecord record, Bytes value) {
+        Runnable read = () -> {
+            for (int round = 0; round < 1_000_000; round++) expect(value.getLong(0), record.value().getLong(0));
+        };
+        CompletableFuture<Void> other = CompletableFuture.runAsync(read);
+        read.run();
+        other.join();
     }
 
     private static void expectEveryMethodInUse(Object shared) {

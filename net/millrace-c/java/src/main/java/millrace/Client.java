@@ -16,8 +16,8 @@ import java.util.function.LongConsumer;
  * A producer and a consumer, for one platform thread at a time. Each method is the function of the same name in
  * millrace.h, which describes it, and throws a {@link MillraceException} for a negative status.
  *
- * <p>While one thread is inside a method of the client or of the bytes that it has lent, those methods throw
- * ERROR_WRONG_STATE on every other thread, and change nothing.
+ * <p>While one thread is inside a method of the client, its methods and those of the bytes that it has lent throw
+ * ERROR_WRONG_STATE on every other thread, and change nothing. Many threads may use the lent bytes between calls.
  */
 public final class Client implements AutoCloseable {
     private static final Header[] NO_HEADERS = {};

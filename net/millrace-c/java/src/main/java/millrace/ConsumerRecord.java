@@ -84,15 +84,17 @@ public final class ConsumerRecord {
 
     /** All headers share one view of their keys. */
     public Bytes headerKey(int index) {
-        try (Loan it = loan.enter()) {
-            return headerKey.wrap(header(it, index, Layout.HEADER_KEY), header(it, index, Layout.HEADER_KEY_LEN));
-        }
+        return viewHeader(headerKey, index, Layout.HEADER_KEY, Layout.HEADER_KEY_LEN);
     }
 
     /** The value, or null. All headers share one view of their values. */
     public Bytes headerValue(int index) {
-        try (Loan it = loan.enter()) {
-            return headerValue.wrap(header(it, index, Layout.HEADER_VALUE), header(it, index, Layout.HEADER_VALUE_LEN));
+        return viewHeader(headerValue, index, Layout.HEADER_VALUE, Layout.HEADER_VALUE_LEN);
+    }
+
+    private Bytes viewHeader(Bytes bytes, int index, long startOffset, long lengthOffset) {
+        try (Handle _ = loan.enterAlone()) {
+            return bytes.wrap(header(loan, index, startOffset), header(loan, index, lengthOffset));
         }
     }
 

@@ -1,24 +1,40 @@
 package millrace;
 
-import java.util.concurrent.atomic.AtomicBoolean;
+import java.util.concurrent.atomic.AtomicInteger;
 
 /**
  * A native client, which one thread enters at a time. The library's own check does not cover the memory that Java uses
- * around a call: arguments, results and lent bytes.
+ * around a call: arguments, results and lent bytes. While no thread has entered, many may use the lent bytes.
  */
 final class Handle implements AutoCloseable {
-    private final AtomicBoolean isEntered = new AtomicBoolean();
+    private static final int ENTERED = -1;
+
+    /** ENTERED, or the number of accesses to lent bytes that are under way. */
+    private final AtomicInteger state = new AtomicInteger();
     private long address;
 
     /** Never waits. Use it in a try statement, which leaves the handle again. */
     Handle enter() {
-        if (!isEntered.compareAndSet(false, true)) throw MillraceException.inUse();
+        if (!state.compareAndSet(0, ENTERED)) throw MillraceException.inUse();
         return this;
     }
 
     @Override
     public void close() {
-        isEntered.setRelease(false);
+        state.setRelease(0);
+    }
+
+    /** Never waits. No thread can enter until the access has ended. */
+    void beginAccess() {
+        int accesses;
+        do {
+            accesses = state.get();
+            if (accesses == ENTERED) throw MillraceException.inUse();
+        } while (!state.compareAndSet(accesses, accesses + 1));
+    }
+
+    void endAccess() {
+        state.decrementAndGet();
     }
 
     long address() {

@@ -10,17 +10,18 @@ final class Loan implements AutoCloseable {
     }
 
     Loan enter() {
-        client.enter();
+        client.beginAccess();
         return this;
     }
 
     @Override
     public void close() {
-        client.close();
+        client.endAccess();
     }
 
-    boolean hasClientOf(Loan other) {
-        return client == other.client;
+    /** Excludes all other threads, for a change to a view that they could be reading. */
+    Handle enterAlone() {
+        return client.enter();
     }
 
     long check(long address) {

@@ -43,19 +43,9 @@ public final class WritableBytes extends Bytes {
     }
 
     public void put(int index, Bytes source) {
-        try (Loan it = loan.enter()) {
-            if (it.hasClientOf(source.loan)) {
-                copy(source, source.loan, at(it, index, source.length()));
-                return;
-            }
-            try (Loan other = source.loan.enter()) {
-                copy(source, other, at(it, index, source.length()));
-            }
+        try (Loan it = loan.enter(); Loan other = source.loan.enter()) {
+            int count = source.length();
+            MemorySegment.copy(Native.MEMORY, source.at(other, 0, count), Native.MEMORY, at(it, index, count), count);
         }
-    }
-
-    private static void copy(Bytes source, Loan entered, long target) {
-        int count = source.length();
-        MemorySegment.copy(Native.MEMORY, source.at(entered, 0, count), Native.MEMORY, target, count);
     }
 }
