@@ -45,7 +45,8 @@ impl<M: 'static> Mailbox<M> {
     }
 
     pub fn send(&self, to: ShardId, m: M) {
-        let kernel = Kernel::current();
+        // A task's state may send a message while it is dropped with a world that has ended.
+        let Some(kernel) = Kernel::try_current() else { return };
         kernel.mailbox_messages.update(|count| count + 1);
         let last = &self.inboxes[to.index()].last[self.me.index()];
         let bound = if kernel.chance(0.1) { DELAY_NS_MAX } else { DELAY_NS_MAX / 20 };
