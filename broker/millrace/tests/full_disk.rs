@@ -117,7 +117,8 @@ fn offset_commits_leave_the_wal_of_a_full_disk_room_for_a_deletion() {
         settings[0] = "millrace.wal.file.bytes=1048576";
         let node = Node::start(&disk.join("data"), 1, &settings);
         create(&node, "t", 1, &[]);
-        create(&node, "big", 1, &[("file.delete.delay.ms", "0")]);
+        // The records are old, so retention would free their space before the deletion.
+        create(&node, "big", 1, &[("file.delete.delay.ms", "0"), ("retention.ms", "-1")]);
         write(&node, "big", 0, 1_000, 20_000);
         let mut connection = node.connect();
         find_group(&mut connection);

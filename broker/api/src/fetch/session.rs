@@ -217,6 +217,7 @@ impl FetchSessions {
     ///
     /// # Errors
     /// Returns the partitions if the cache has no room for them.
+    #[allow(clippy::result_large_err, reason = "the caller keeps them as its last fetch")]
     pub fn create(
         &mut self,
         holder: Holder,

@@ -99,7 +99,7 @@ fn large_batches_bypass_the_wal_in_order_and_only_from_format_version_6_on() {
 }
 
 #[test]
-fn a_flush_adds_extents_to_the_synced_state_and_leaves_their_index_to_the_checkpoint() {
+fn a_flush_adds_extents_to_the_synced_state_and_only_a_checkpoint_their_index() {
     on_a_shard(|bench| async move {
         finalize(&bench).await;
         let log = partition(&bench).log.clone();
@@ -109,7 +109,7 @@ fn a_flush_adds_extents_to_the_synced_state_and_leaves_their_index_to_the_checkp
         bench.shard.flusher.flush().await.unwrap();
         let synced = log.synced_state();
         assert_eq!((synced.end_offset, synced.active.index_bytes), (2, 0));
-        assert!(!fs::exists(&index).await.unwrap());
+        assert_eq!(fs::read(&index).await.unwrap().len(), 8, "the entry is in the page cache");
 
         bench.run_with(bench.shard.checkpointer.checkpoint_now()).await.unwrap();
         assert_eq!(log.synced_state().active.index_bytes, 8);
