@@ -20,7 +20,6 @@
 
 mod catch_up;
 mod copy;
-mod corrupt_records;
 mod drives;
 mod job;
 mod lost_nodes;

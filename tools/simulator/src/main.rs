@@ -23,8 +23,6 @@ mod costs;
 mod failover;
 #[cfg(simulation)]
 mod fetch_session;
-#[cfg(simulation)]
-mod file_kinds;
 #[cfg(all(simulation, test))]
 mod gate_seeds;
 #[cfg(simulation)]
@@ -45,8 +43,6 @@ mod seeds;
 mod session_driver;
 #[cfg(simulation)]
 mod shared;
-#[cfg(all(simulation, test))]
-mod sweep;
 #[cfg(all(simulation, test))]
 mod syncs;
 #[cfg(simulation)]

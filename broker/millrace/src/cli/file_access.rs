@@ -12,7 +12,6 @@ use std::path::{Path, PathBuf};
 use config::NodeConfig;
 use context::data_dir::{META_PROPERTIES, private_dir};
 use context::drives::Manifest;
-use local_store::wal::FILE_LIST;
 use rustix::fs::{Access, AtFlags, CWD, accessat};
 use rustix::io::Errno;
 
@@ -47,8 +46,7 @@ pub(super) fn check(dir: &Path) -> Result<(), String> {
         let files = entries(&stream);
         needed.push((stream, MODIFY_DIRECTORY));
         for file in files {
-            let is_overwritten = name_of(&file).ends_with(".wal") || name_of(&file) == FILE_LIST;
-            let access = if is_overwritten { MODIFY } else { READ };
+            let access = if name_of(&file).ends_with(".wal") { MODIFY } else { READ };
             needed.push((file, access));
         }
     }

@@ -64,11 +64,8 @@ pub enum StreamError {
 
 fn remedy(error: &WalError) -> &'static str {
     match error {
-        WalError::Corrupt { .. }
-        | WalError::Truncated { .. }
-        | WalError::MissingFile { .. }
-        | WalError::BadIdentity { .. } => data_dir::LOST_WAL_REMEDY,
-        WalError::Failed { .. } | WalError::Io { .. } => "",
+        WalError::Corrupt { .. } | WalError::MissingFile { .. } => data_dir::LOST_WAL_REMEDY,
+        _ => "",
     }
 }
 

@@ -6,7 +6,6 @@ use std::time::Instant;
 
 use config::NodeConfig;
 use limiter::TokenBucket;
-use runtime::seccomp::OptionalCall;
 
 use crate::error::{ApiError, Result};
 
@@ -54,9 +53,7 @@ pub fn at_low_priority<T: Send>(work: impl FnOnce() -> Result<T> + Send) -> Resu
             std::thread::Builder::new().name("console-search".into()).stack_size(STACK_BYTES);
         let started = thread.spawn_scoped(scope, || {
             // On Linux this applies to the calling thread.
-            if OptionalCall::SetPriority.is_allowed() {
-                let _ = rustix::process::nice(NICENESS);
-            }
+            let _ = rustix::process::nice(NICENESS);
             work()
         });
         let thread =
