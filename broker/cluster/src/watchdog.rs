@@ -56,7 +56,11 @@ pub(crate) fn is_stalled(node: &NodeContext) -> bool {
 impl DiskWatchdog {
     fn check(&mut self) {
         let drives = self.node.drives.listed();
-        let probes = Vec::from_iter(drives.iter().filter_map(|it| Some(it.probe()?.end_round())));
+        let mut probes = Vec::new();
+        for drive in &drives {
+            let lag = drive.probe().map(|probe| probe.end_round());
+            probes.extend(lag.filter(|_| !drive.is_unused()));
+        }
         self.findings.publish(&self.node, &drives);
         let Some(image) = self.node.metrics.image().filter(|_| self.node.is_ready()) else {
             return;

@@ -91,6 +91,24 @@ fn without_io_uring_a_node_warns_once_and_keeps_acknowledged_records_through_a_c
 
 #[cfg(not(feature = "glommio"))]
 #[test]
+fn a_filter_that_kills_for_the_optional_calls_ends_no_node() {
+    let optional = runtime::seccomp::OptionalCall::ALL.map(|call| call.number());
+    let settings = ["millrace.tail.cache.bytes=1048576", "millrace.checkpoint.syncfs.partitions=1"];
+    for calls in [optional.to_vec(), [&optional[..], IO_URING].concat()] {
+        let data = tempfile::tempdir().unwrap();
+        let start = || Node::run(dev(data.path(), &settings));
+        let node = denying(&calls, SeccompAction::KillProcess, start);
+        write(&node, "t", 0, 500, 10_000);
+        assert!(node.stop().success());
+
+        let node = denying(&calls, SeccompAction::KillProcess, start);
+        assert_once_each(&read_all(&node, "t"), 500);
+        assert!(node.stop().success());
+    }
+}
+
+#[cfg(not(feature = "glommio"))]
+#[test]
 fn an_explicit_backend_is_used_or_the_start_fails() {
     let data = tempfile::tempdir().unwrap();
     let epoll = ["millrace.io.backend=epoll", "millrace.log.level=info"];

@@ -42,14 +42,18 @@ fn extend(dir: &Path, offset: i64) {
     fs::write(dir.join(FIRST_SEGMENT), [stored_bytes(dir), next].concat()).unwrap();
 }
 
-/// Waits until these directories are renamed, and returns the number of records in each stray.
-fn kept_of(place: &Place, dirs: &[&PathBuf]) -> Vec<i64> {
-    eventually("the directories are renamed", || dirs.iter().all(|it| !it.exists()).then_some(()));
-    strays(place).iter().map(|dir| records_in(dir)).collect()
+/// Waits until these directories are renamed, and the node has deleted all but the `expected` strays.
+/// Checks the number of records in each.
+fn assert_kept(place: &Place, dirs: &[&PathBuf], expected: &[i64]) {
+    let kept = eventually("the redundant directories are deleted", || {
+        let kept = dirs.iter().all(|it| !it.exists()).then(|| strays(place))?;
+        (kept.len() == expected.len()).then_some(kept)
+    });
+    assert_eq!(Vec::from_iter(kept.iter().map(|dir| records_in(dir))), expected);
 }
 
 #[test]
-fn a_spill_log_that_no_checkpoint_names_is_kept_unless_the_replica_has_its_last_batch() {
+fn a_spill_log_that_no_checkpoint_names_is_kept_unless_the_replica_has_its_batches() {
     let dir = tempfile::tempdir().unwrap();
     let place = &places(dir.path(), &[1])[0];
     let own = three_records(place);
@@ -58,16 +62,18 @@ fn a_spill_log_that_no_checkpoint_names_is_kept_unless_the_replica_has_its_last_
     copy_dir(&own, &longer);
     extend(&longer, 3);
     let _node = Node::run(command(place, "", "ab"));
-    assert_eq!(kept_of(place, &[&copied, &longer]), [4]);
+    assert_kept(place, &[&copied, &longer], &[4]);
 }
 
 #[test]
-fn a_corrupt_first_header_does_not_make_a_directory_pass_for_empty() {
+fn invalid_bytes_keep_a_directory_only_while_the_replica_cannot_read_their_offsets() {
     let dir = tempfile::tempdir().unwrap();
     let place = &places(dir.path(), &[1])[0];
     let own = three_records(place);
-    let mut corrupt = stored_bytes(&own);
+    let valid = stored_bytes(&own);
+    let mut corrupt = valid.clone();
     corrupt[8] = 0x7f;
+
     let mut left = Vec::new();
     for (id, segment) in [corrupt.clone(), vec![0; corrupt.len()]].into_iter().enumerate() {
         for name in [spill_name(&own, id), format!("t-0.{id}-unconfirmed-stray")] {
@@ -76,10 +82,23 @@ fn a_corrupt_first_header_does_not_make_a_directory_pass_for_empty() {
             fs::write(left[left.len() - 1].join(FIRST_SEGMENT), &segment).unwrap();
         }
     }
+    fs::write(own.join(FIRST_SEGMENT), &corrupt).unwrap();
+
+    // The directories of zeros go in the round in which the others are compared.
+    let node = Node::run(command(place, "", "ab"));
+    let kept = eventually("the zeros are deleted", || {
+        let is_renamed = !left[0].exists() && !left[2].exists();
+        is_renamed.then(|| strays(place)).filter(|kept| kept.len() == 2)
+    });
+    assert!(node.stop().success());
+    assert_eq!(
+        Vec::from_iter(kept.iter().map(|dir| stored_bytes(dir))),
+        [corrupt.clone(), corrupt]
+    );
+
+    fs::write(own.join(FIRST_SEGMENT), valid).unwrap();
     let _node = Node::run(command(place, "", "ab"));
-    eventually("the directories are renamed", || left.iter().all(|it| !it.exists()).then_some(()));
-    let kept = Vec::from_iter(strays(place).iter().map(|dir| stored_bytes(dir)));
-    assert_eq!(kept, [corrupt.clone(), corrupt]);
+    assert_kept(place, &[], &[]);
 }
 
 #[test]
@@ -104,23 +123,8 @@ fn a_batch_behind_a_corrupt_header_keeps_a_directory_whose_earlier_batches_the_r
     let _node = Node::run(command(place, "", "ab"));
     // An unconfirmed stray waits until the partition has reached its offsets.
     write(place, "t", 3..6);
-    eventually("the directories are renamed", || left.iter().all(|it| !it.exists()).then_some(()));
-    let kept = Vec::from_iter(strays(place).iter().map(|dir| stored_bytes(dir)));
+    let kept = confirmed_of(place, &left);
     assert!(kept == [longer.clone(), longer], "{} strays", kept.len());
-}
-
-#[test]
-fn an_unreadable_last_segment_keeps_a_spill_log_whose_other_batches_the_replica_has() {
-    let dir = tempfile::tempdir().unwrap();
-    let place = &places(dir.path(), &[1])[0];
-    let own = three_records(place);
-    let spill = drive(place, 'a').join(spill_name(&own, 0));
-    copy_dir(&own, &spill);
-    fs::write(spill.join("00000000000000000003.log"), [0x7f; 200]).unwrap();
-    let stored = stored_bytes(&spill);
-    let _node = Node::run(command(place, "", "ab"));
-    eventually("the directory is renamed", || (!spill.exists()).then_some(()));
-    assert_eq!(Vec::from_iter(strays(place).iter().map(|dir| stored_bytes(dir))), [stored]);
 }
 
 /// Creates a topic with three batches on every node, and returns the first node's bytes of it.
@@ -148,7 +152,7 @@ fn confirmed_of(place: &Place, dirs: &[PathBuf]) -> Vec<Vec<u8>> {
 }
 
 #[test]
-fn a_torn_copy_is_deleted_unless_it_has_a_byte_that_the_other_replicas_lack() {
+fn a_torn_copy_is_deleted_once_the_partition_reads_whole() {
     let dir = tempfile::tempdir().unwrap();
     let all = places(dir.path(), &[1, 2, 3]);
     let quorum = voters(&all);
@@ -167,8 +171,8 @@ fn a_torn_copy_is_deleted_unless_it_has_a_byte_that_the_other_replicas_lack() {
         (short(0), vec![]),
         (holed, vec![]),
         (whole[..2 * third].to_vec(), short(2)),
-        (other.clone(), vec![]),
-        (other_before.clone(), short(2)),
+        (other, vec![]),
+        (other_before, short(2)),
     ];
     let mut left = Vec::new();
     for (id, (first, second)) in cases.iter().enumerate() {
@@ -181,8 +185,7 @@ fn a_torn_copy_is_deleted_unless_it_has_a_byte_that_the_other_replicas_lack() {
         }
     }
     let _first = all[0].start(&quorum);
-    let hidden = [other_before, short(2)].concat();
-    assert_eq!(confirmed_of(&all[0], &left), [other.clone(), other, hidden.clone(), hidden]);
+    assert_eq!(confirmed_of(&all[0], &left), [[0u8; 0]; 0]);
 }
 
 #[test]
@@ -224,13 +227,13 @@ fn the_old_directory_of_a_move_is_kept_only_if_it_has_more_than_the_replica() {
     let (own, old) = (three_records(place), drive(place, 'a').join("t-0"));
     copy_dir(&own, &old);
     let node = Node::run(command(place, "", "ab"));
-    assert_eq!(kept_of(place, &[&old]), [] as [i64; 0]);
+    assert_kept(place, &[&old], &[]);
     assert!(node.stop().success());
 
     copy_dir(&own, &old);
     extend(&old, 3);
     let _node = Node::run(command(place, "", "ab"));
-    assert_eq!(kept_of(place, &[&old]), [4]);
+    assert_kept(place, &[&old], &[4]);
 }
 
 #[test]
@@ -249,7 +252,7 @@ fn the_directory_of_a_deleted_topic_is_removed_although_its_name_is_in_use_on_an
     fs::create_dir_all(&old).unwrap();
     put_back(&old, &old_files);
     let _node = Node::run(command(place, "", "ab"));
-    assert_eq!(kept_of(place, &[&old]), [] as [i64; 0]);
+    assert_kept(place, &[&old], &[]);
     assert_eq!(read(place, "t"), (5..7).collect());
 }
 
@@ -260,13 +263,13 @@ fn the_unfinished_copy_of_a_move_is_kept_only_if_its_source_is_lost() {
     let (own, future) = (three_records(place), drive(place, 'a').join("t-0.0123-future"));
     copy_dir(&own, &future);
     let node = Node::run(command(place, "", "ab"));
-    assert_eq!(kept_of(place, &[&future]), [] as [i64; 0]);
+    assert_kept(place, &[&future], &[]);
     assert!(node.stop().success());
 
     copy_dir(&own, &future);
     fs::rename(drive(place, 'b'), drive(place, 'x')).unwrap();
     let _node = Node::run(command(place, "", "ab"));
-    assert_eq!(kept_of(place, &[&future]), [3]);
+    assert_kept(place, &[&future], &[3]);
 }
 
 /// Three nodes with a replica of `t` each.

@@ -20,6 +20,7 @@
 
 mod catch_up;
 mod copy;
+mod corrupt_records;
 mod drives;
 mod job;
 mod lost_nodes;

@@ -10,6 +10,7 @@ use runtime::task::{self, Class};
 
 use crate::catch_up::{CatchUp, PagedCalls, SnapshotOffers, StateSource};
 use crate::copy::{Copier, CopySource, CopyThrottle, PartitionCopier, RemoteLogSource};
+use crate::corrupt_records::CorruptionMonitor;
 use crate::drives::{DriveContents, DriveFailures, Leftovers, Refill, Relocator};
 use crate::job::spawn_recovery;
 use crate::lost_nodes::LostNodes;
@@ -67,6 +68,7 @@ impl Recovery {
                 QuorumRebuilder::new(cluster, &quorum),
                 CopySource::new(cluster, &throttle, &repairer),
                 LostRangeMonitor::new(replicas, &repairer),
+                CorruptionMonitor::new(replicas, &repairer),
                 StateSource::new(cluster),
                 CatchUp::new(cluster, &offers, &partition_copier, &paged),
                 SealResponder::new(

@@ -9,6 +9,7 @@ use std::os::fd::AsFd;
 use std::os::unix::net::UnixStream;
 use std::process::ExitCode;
 
+use runtime::seccomp::OptionalCall;
 use rustix::process::{DumpableBehavior, Resource, Rlimit, getrlimit, setrlimit};
 use rustix::time::{ClockId, clock_gettime};
 use schemas::limits::ENCODE_STACK_BYTES;
@@ -55,7 +56,9 @@ fn serve(memory_bytes: usize) -> io::Result<()> {
 fn confine(memory_bytes: usize) -> io::Result<()> {
     // A sandbox may forbid these, and the limits hold without them.
     let _ = rustix::thread::set_name(c"schema-worker");
-    let _ = rustix::process::setpriority_process(None, NICENESS);
+    if OptionalCall::SetPriority.is_allowed() {
+        let _ = rustix::process::setpriority_process(None, NICENESS);
+    }
     let _ = std::fs::write("/proc/self/oom_score_adj", "1000");
     // A core dump handler ignores the limit on the size of dumps.
     let _ = rustix::process::set_dumpable_behavior(DumpableBehavior::NotDumpable);

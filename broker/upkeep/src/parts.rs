@@ -17,7 +17,7 @@ use crate::free_space::SpaceGauge;
 use crate::log_start_peers::LogStartPeers;
 use crate::retention::Retention;
 use crate::scrubber::Scrubber;
-use crate::strays::{StrayCounter, StrayDirs, UnconfirmedStrays};
+use crate::strays::{CommittedReader, StrayCounter, StrayDirs, UnconfirmedStrays};
 
 /// The upkeep parts of one shard.
 pub struct Upkeep {
@@ -65,9 +65,10 @@ impl Upkeep {
             signals: Default::default()));
         let strays = router.register(part!(StrayDirs:
             shard, images, partitions, membership, log_store, checkpointer, logs, reassigned));
+        let committed = router.register(part!(CommittedReader:
+            shard, images, partitions, reader, read_fallback, peers));
         let unconfirmed = router.register(part!(UnconfirmedStrays:
-            shard, images, partitions, membership, log_store, reader, read_fallback, peers;
-            listing: Default::default()));
+            shard, images, membership, log_store, committed; listing: Default::default()));
         let stray_counter = router.register(part!(StrayCounter: shard, log_store, unconfirmed));
 
         observers.add(&retention);

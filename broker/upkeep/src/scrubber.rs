@@ -157,6 +157,14 @@ impl Scrubber {
                     "rebuilt the invalid indexes of a segment; check this node's disk"
                 );
             }
+            if step.corrected_epochs > 0 {
+                self.shard.metrics.scrub_errors.add(step.corrected_epochs);
+                tracing::warn!(
+                    partition = log.partition().name(),
+                    batches = step.corrected_epochs,
+                    "corrected the leader epoch of corrupt batches; check this node's disk"
+                );
+            }
             sleep(self.rate.pause_after(step.bytes)).await;
             task::yield_now().await;
             if step.is_done {

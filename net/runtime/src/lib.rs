@@ -36,6 +36,7 @@ pub mod net;
 pub mod probe;
 pub mod random;
 pub mod recorder;
+pub mod seccomp;
 pub mod shards;
 pub mod signal;
 pub mod sync;

@@ -15,6 +15,10 @@ use crate::{EntryKind, ProposeError, ReplicaId, StepError, Term};
 /// be persisted, spread to all replicas, and leave no higher term for the next election.
 pub const TERMS_AHEAD_MAX: u64 = 1 << 20;
 
+/// Why an append is rejected that would replace entries which this replica knows to be committed.
+/// Only a leader that was elected by replicas with lost entries sends one.
+pub const CONTRADICTS_COMMITTED: &str = "contradicts committed entries";
+
 impl Group {
     pub(crate) fn check_can_propose(&self) -> Result<(), ProposeError> {
         if self.removed.is_some() {
@@ -124,7 +128,7 @@ impl Group {
                 && log.store.term_at(entry.index) != Some(Term(entry.term))
         };
         match message.entries.iter().any(contradicts) {
-            true => Err("contradicts committed entries"),
+            true => Err(CONTRADICTS_COMMITTED),
             false => Ok(()),
         }
     }

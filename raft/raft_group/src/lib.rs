@@ -71,7 +71,7 @@ pub use error::{GroupError, ProposeError, RecoveryError, StateError, StepError, 
 pub use flush_policy::FlushPolicy;
 pub use frame_kind::{EntryKind, FrameKind};
 pub use frame_log::FrameLog;
-pub use group_checks::TERMS_AHEAD_MAX;
+pub use group_checks::{CONTRADICTS_COMMITTED, TERMS_AHEAD_MAX};
 pub use group_log::kind_of;
 pub use group_state::{
     EntryId, GroupCheckpoint, HardState, LogStart, MEMBERS_MAX, MEMBERS_READ_MAX, Membership,

@@ -6,10 +6,10 @@ mod compaction_corruption;
 mod compaction_cost;
 mod corruption;
 mod derived_files;
+#[cfg(simulation)]
+mod dir_batches;
 mod idle_files;
 mod kafka_files;
-#[cfg(simulation)]
-mod last_batch;
 mod log_model;
 mod misread_length;
 mod model;

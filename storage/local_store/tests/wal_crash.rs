@@ -240,6 +240,39 @@ fn a_missing_file_that_the_checkpoint_needs_is_detected() {
 }
 
 #[test]
+fn a_last_file_that_was_cut_or_deleted_is_not_the_end_of_the_log() {
+    runtime::block_on(async {
+        let scratch = Scratch::new();
+        let dir = scratch.path().join("wal");
+        let wal = Wal::create(&dir, options()).await.unwrap();
+        let mut positions = Vec::new();
+        for number in 1..=20 {
+            positions.push(seal(&wal, number, 9000));
+            wal.write_queued().await.unwrap();
+        }
+        wal.settle().await.unwrap();
+        drop(wal);
+
+        let image = take_image(&dir).await;
+        let last = positions[19];
+        let name = format!("{:020}.wal", last.file);
+        let lengths = (0..=last.offset as usize + 8192).step_by(2048).map(Some);
+        for length in lengths.chain([None]) {
+            let mut cut = image.clone();
+            match length {
+                Some(length) => cut.get_mut(&name).unwrap().truncate(length),
+                None => drop(cut.remove(&name)),
+            }
+            let copy = scratch.path().join(format!("cut-{}", length.unwrap_or(1)));
+            put_image(&copy, &cut).await;
+
+            let error = read_all(&copy, ReplayPoint::START).await.err();
+            assert!(matches!(error, Some(WalError::Truncated { .. })), "{length:?}: {error:?}");
+        }
+    });
+}
+
+#[test]
 fn a_frame_larger_than_a_file_gets_a_file_of_its_own_size() {
     runtime::block_on(async {
         let scratch = Scratch::new();

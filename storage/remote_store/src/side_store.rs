@@ -16,6 +16,7 @@ use object_store::{
     GetOptions, GetRange, GetResult, GetResultPayload, ObjectStore as _, ObjectStoreExt, PutPayload,
 };
 use remote_log::{ObjectStore, Response, StoreError};
+use runtime::seccomp::OptionalCall;
 use tokio::runtime::{Builder, Handle};
 
 use crate::backend::{Backend, OpenError, StoreOptions};
@@ -50,7 +51,10 @@ impl SideStore {
                 .build()?;
             workers.push((runtime.handle().clone(), backend));
             std::thread::Builder::new().name("remote".to_owned()).spawn(move || {
-                let _ = rustix::process::setpriority_process(Some(rustix::thread::gettid()), NICE);
+                if OptionalCall::SetPriority.is_allowed() {
+                    let _ =
+                        rustix::process::setpriority_process(Some(rustix::thread::gettid()), NICE);
+                }
                 runtime.block_on(std::future::pending::<()>());
             })?;
         }

@@ -23,6 +23,8 @@ mod costs;
 mod failover;
 #[cfg(simulation)]
 mod fetch_session;
+#[cfg(simulation)]
+mod file_kinds;
 #[cfg(all(simulation, test))]
 mod gate_seeds;
 #[cfg(simulation)]
@@ -43,6 +45,8 @@ mod seeds;
 mod session_driver;
 #[cfg(simulation)]
 mod shared;
+#[cfg(all(simulation, test))]
+mod sweep;
 #[cfg(all(simulation, test))]
 mod syncs;
 #[cfg(simulation)]

@@ -53,6 +53,7 @@ pub struct Drive {
     pub(super) space: AtomicU8,
     pub(super) cordoned: AtomicBool,
     suspected: AtomicBool,
+    unused: AtomicBool,
     probe: Mutex<Option<Arc<ProbeStatus>>>,
     /// It had been retired when it came back, so its replicas may have been given up.
     pub was_retired: bool,
@@ -69,6 +70,7 @@ impl Drive {
             space: AtomicU8::new(Space::Ample as u8),
             cordoned: AtomicBool::new(false),
             suspected: AtomicBool::new(false),
+            unused: AtomicBool::new(false),
             probe: Mutex::default(),
             was_retired,
         })
@@ -132,6 +134,21 @@ impl Drive {
     /// `None` while it completes writes promptly.
     pub fn condition(&self) -> Option<DriveCondition> {
         if self.is_online() { self.probe()?.condition() } else { Some(DriveCondition::Failed) }
+    }
+
+    /// Whether it was emptied: it takes nothing new, and has no log.
+    pub fn is_emptied(&self) -> bool {
+        self.is_cordoned() && self.logs().total == 0
+    }
+
+    /// Whether it is emptied and has no WAL copy, so that no request waits for it.
+    pub fn is_unused(&self) -> bool {
+        self.unused.load(Ordering::Relaxed)
+    }
+
+    /// Records that; only the drive monitor knows the WAL copies of all shards.
+    pub fn set_unused(&self, is_unused: bool) {
+        self.unused.store(is_unused, Ordering::Relaxed);
     }
 
     /// The number of logs on it: of `topic`, and of all topics.

@@ -115,6 +115,17 @@ impl ProbeStatus {
         ProbeLag { silent: state.silent, since_due: state.waited.unwrap_or(0) + state.overrun }
     }
 
+    /// Whether the running check has missed its deadline.
+    pub fn is_hung(&self) -> bool {
+        self.condition() == Some(DriveCondition::Hung)
+    }
+
+    /// Whether the drive works, and keeps no check waiting.
+    pub fn is_prompt(&self) -> bool {
+        let waited = self.lock().waited.unwrap_or(0);
+        self.condition().is_none() && !DiskLag::is_slow(waited)
+    }
+
     /// Whether the last test write was slow.
     pub fn was_write_slow(&self) -> bool {
         self.lock().slow_writes > 0

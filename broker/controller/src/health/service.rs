@@ -201,7 +201,9 @@ fn other_clauses(summary: &Summary) -> Vec<String> {
             ("unreachable-nodes", true) => format!("this client cannot use {}", named()),
             (FULL_DISKS, _) => format!("writes may fail on {}", named()),
             (STALLED_DISKS, true) => format!("requests may hang on {}", named()),
-            ("lost-records" | "missing-objects", _) => "reads of lost records may fail".to_owned(),
+            ("lost-records" | "corrupt-records" | "missing-objects", _) => {
+                "reads of lost records may fail".to_owned()
+            }
             ("store-failing" | "store-not-configured", _) => {
                 "reads from the object store may fail".to_owned()
             }

@@ -91,7 +91,8 @@ pub(super) fn fatal(subject: &'static str, text: impl Into<String>) -> Finding {
 pub fn inspect(data: &Path) -> Vec<Finding> {
     let trial = Trial::run(data);
     let no_io_uring = start_error(Options { io_backend: IoBackend::IoUring, ..Options::default() });
-    let mut findings = vec![kernel(), executor(&trial), io_uring(no_io_uring.as_ref())];
+    let release = read("/proc/sys/kernel/osrelease").unwrap_or_default();
+    let mut findings = vec![kernel(&release), executor(&trial), io_uring(no_io_uring.as_ref())];
     findings.extend([open_files(&trial), locked_memory()]);
     let count = std::thread::available_parallelism().map_or(1, usize::from);
     findings.extend([cpus(count), directory(data), free_space(&trial)]);
@@ -195,15 +196,14 @@ pub(super) fn read(path: impl AsRef<Path>) -> Option<String> {
     fs::read_to_string(path).ok().map(|s| s.trim().to_owned())
 }
 
-fn kernel() -> Finding {
-    let release = read("/proc/sys/kernel/osrelease").unwrap_or_default();
+fn kernel(release: &str) -> Finding {
     let mut numbers = release.split(['.', '-']).map_while(|n| n.parse::<u32>().ok());
     match (numbers.next(), numbers.next()) {
         (Some(major), Some(minor)) if (major, minor) >= (5, 15) => {
             good("kernel", format!("Linux {release}"))
         }
         (Some(_), Some(_)) => {
-            advice("kernel", format!("Linux {release} is not tested; run Linux 5.15 or newer"))
+            fatal("kernel", format!("Linux {release} is too old; run Linux 5.15 or newer"))
         }
         _ => advice("kernel", format!("the release `{release}` cannot be read")),
     }
@@ -418,6 +418,12 @@ pub(super) fn mount_of(dir: &Path) -> Option<(String, String)> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_kernel_before_5_15_fails_the_check() {
+        let status = |release| report(&[kernel(release)], false);
+        assert_eq!(["4.19.0-27", "5.10.0", "5.15.0-91", "6.1"].map(status), [1, 1, 0, 0]);
+    }
 
     #[test]
     fn every_finding_has_a_text_and_only_a_fatal_one_fails_the_check() {

@@ -12,6 +12,7 @@ use std::path::{Path, PathBuf};
 use config::NodeConfig;
 use context::data_dir::{META_PROPERTIES, private_dir};
 use context::drives::Manifest;
+use local_store::wal::FILE_LIST;
 use rustix::fs::{Access, AtFlags, CWD, accessat};
 use rustix::io::Errno;
 
@@ -46,7 +47,8 @@ pub(super) fn check(dir: &Path) -> Result<(), String> {
         let files = entries(&stream);
         needed.push((stream, MODIFY_DIRECTORY));
         for file in files {
-            let access = if name_of(&file).ends_with(".wal") { MODIFY } else { READ };
+            let is_overwritten = name_of(&file).ends_with(".wal") || name_of(&file) == FILE_LIST;
+            let access = if is_overwritten { MODIFY } else { READ };
             needed.push((file, access));
         }
     }

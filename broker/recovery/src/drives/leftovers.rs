@@ -1,6 +1,6 @@
 //! Deletes the directories that replicas have left on other drives than their own: after a move, a
-//! crash during one, or a refill while the old drive was away. One that may hold the last copy of
-//! a record is kept as a stray.
+//! crash during one, or a refill while the old drive was away. Only the source of a move that has
+//! just ended is deleted here. Any other becomes a stray, which is usually unconfirmed.
 
 use std::cell::RefCell;
 use std::path::Path;
@@ -10,14 +10,9 @@ use std::sync::Arc;
 use context::drives::Drive;
 use context::{Images, Router, ShardContext, Sharded};
 use futures_util::future::LocalBoxFuture;
-use local_store::log::{
-    FUTURE_DIR_SUFFIX, HoleKind, Holes, LastBatch, LogError, LogStore, Proof, RenameReason,
-    last_batch_in, rename_dirs,
-};
+use local_store::log::{FUTURE_DIR_SUFFIX, LogError, LogStore, Proof, RenameReason, rename_dirs};
 use metadata::PartitionId;
-use replica::{
-    Checkpointer, Maintenance, Membership, OnlineLog, Partition, Partitions, ReplicaShard,
-};
+use replica::{Checkpointer, Maintenance, Membership, Partition, Partitions, ReplicaShard};
 use runtime::fs::{self, File, OpenOptions};
 use runtime::task::yield_if_slice_used;
 use upkeep::partition_of;
@@ -31,7 +26,7 @@ struct UnfinishedCopy;
 
 impl Proof for UnfinishedCopy {}
 
-/// The replica is online on another drive, and has every record of its old directory.
+/// The replica is online on another drive, to which every byte of its old directory was copied.
 struct Duplicate;
 
 impl Proof for Duplicate {}
@@ -45,8 +40,17 @@ impl Proof for Orphan {}
 struct Noted {
     id: PartitionId,
     drive: Arc<Drive>,
-    /// The replica's files are a new copy of that directory, so any hole of theirs is in both.
-    is_just_copied: bool,
+    origin: Origin,
+}
+
+/// What is known about a directory that a replica has left.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Origin {
+    Unknown,
+    /// The replica's files are a new copy of it, so any hole of theirs is in both.
+    Copied,
+    /// That copy has zeros for blocks that could not be read.
+    CopiedInPart,
 }
 
 /// Deletes what replicas have left behind on drives.
@@ -85,12 +89,21 @@ impl Leftovers {
 
     /// Notes that a replica has left its directory on `drive`.
     pub(super) fn note(&self, id: PartitionId, drive: Arc<Drive>) {
-        self.noted.borrow_mut().push(Noted { id, drive, is_just_copied: false });
+        self.note_from(id, drive, Origin::Unknown);
     }
 
-    /// Notes that a relocation has just copied a replica from `drive`.
-    pub(super) fn note_copied(&self, id: PartitionId, drive: Arc<Drive>) {
-        self.noted.borrow_mut().push(Noted { id, drive, is_just_copied: true });
+    /// Like [`Leftovers::note`], for a directory that a relocation has just read.
+    pub(super) fn note_from(&self, id: PartitionId, drive: Arc<Drive>, origin: Origin) {
+        self.noted.borrow_mut().push(Noted { id, drive, origin });
+    }
+
+    /// The replica may lose records meanwhile, so its copy proves nothing any more.
+    fn postpone(&self, noted: Noted) {
+        let origin = match noted.origin {
+            Origin::Copied | Origin::Unknown => Origin::Unknown,
+            Origin::CopiedInPart => Origin::CopiedInPart,
+        };
+        self.note_from(noted.id, noted.drive, origin);
     }
 
     /// Whether a directory of the replica awaits deletion on a drive that `is_drive` accepts.
@@ -176,8 +189,7 @@ impl Leftovers {
             None => self.is_being_added(id),
         };
         let (waiting, due): (Vec<_>, Vec<_>) = noted.into_iter().partition(|it| must_wait(it.id));
-        let postpone =
-            |noted: Vec<Noted>| noted.into_iter().for_each(|it| self.note(it.id, it.drive));
+        let postpone = |noted: Vec<Noted>| noted.into_iter().for_each(|it| self.postpone(it));
         postpone(waiting);
         if due.is_empty() {
             return;
@@ -188,18 +200,15 @@ impl Leftovers {
         if self.checkpointer.checkpoint_now().await.is_err() {
             return postpone(due);
         }
-        for (Noted { id, drive, is_just_copied }, checkpointed) in due.into_iter().zip(checkpointed)
-        {
-            // This may read the whole replica, so it does not hold the lock.
-            let is_whole = is_just_copied || self.is_whole(id).await;
+        for (Noted { id, drive, origin }, checkpointed) in due.into_iter().zip(checkpointed) {
             // A replica changes its drive only under this lock, or while it is offline.
             let _lock = self.maintenance.lock().await;
             let deleted = match self.partitions.get(id) {
                 Some(it) if it.is_offline() || Some(it.drive().id) != checkpointed => {
-                    self.note(id, drive);
+                    self.postpone(Noted { id, drive, origin });
                     continue;
                 }
-                Some(partition) => self.delete_duplicate(&partition, &drive, is_whole).await,
+                Some(partition) => self.delete_duplicate(&partition, &drive, origin).await,
                 None => self.delete_orphan(id, &drive).await,
             };
             if let Err(error) = deleted {
@@ -208,20 +217,11 @@ impl Leftovers {
         }
     }
 
-    /// Whether this shard's replica counts as a copy of all its offsets.
-    async fn is_whole(&self, id: PartitionId) -> bool {
-        let Some(Ok(log)) = self.partitions.get(id).as_ref().map(OnlineLog::of) else {
-            return false;
-        };
-        let end = log.partition().log_summary().end_offset;
-        log.is_copy_of(0..end, &self.membership).await
-    }
-
     async fn delete_duplicate(
         &self,
         partition: &Partition,
         drive: &Drive,
-        is_whole: bool,
+        origin: Origin,
     ) -> Result<(), LogError> {
         let (own, dir) = (partition.dir(), drive.path.join(partition.name()));
         if *own == dir {
@@ -234,18 +234,30 @@ impl Leftovers {
             );
             return Ok(());
         }
-        // Its records may exist nowhere else: they were discarded, or it was moved here by hand.
-        let is_last_copy = match self.membership.has_other_replicas(partition.id) {
-            true => drive.was_retired && partition.state().log_start_offset() > 0,
-            false => !continues(&own, &dir).await || !has_last_batch(partition, &dir).await?,
-        };
-        let is_last_copy = is_last_copy || has_more_than(&dir, partition).await?;
-        let reason = match (is_last_copy, is_whole) {
-            (true, _) => RenameReason::Stray,
-            (false, false) => RenameReason::UnconfirmedStray,
-            (false, true) => RenameReason::deletion(Duplicate),
+
+        let reason = match origin {
+            Origin::Copied if partition.state().lost_ranges().is_empty() => {
+                RenameReason::deletion(Duplicate)
+            }
+            Origin::CopiedInPart => RenameReason::Stray,
+            _ if self.may_hold_discarded_records(partition, drive, &dir).await => {
+                RenameReason::Stray
+            }
+            Origin::Copied | Origin::Unknown => RenameReason::UnconfirmedStray,
         };
         self.log_store.rename_topic_dirs(&[(dir, partition.id.topic.0)], reason).await.map(drop)
+    }
+
+    /// Whether the replica's log start offset may have passed the records in `old` only because their
+    /// drive was lost. A comparison would take them for released.
+    async fn may_hold_discarded_records(&self, own: &Partition, drive: &Drive, old: &Path) -> bool {
+        if own.state().log_start_offset() == 0 {
+            return false;
+        }
+        match self.membership.has_other_replicas(own.id) {
+            true => drive.was_retired,
+            false => !continues(&own.dir(), old).await,
+        }
     }
 
     /// The replica has left this shard since its directory was noted.
@@ -279,25 +291,6 @@ impl Leftovers {
     }
 }
 
-/// Whether the directory `old` ends after `own`, or has offsets that `own` has recorded as missing.
-async fn has_more_than(old: &Path, own: &Partition) -> Result<bool, LogError> {
-    if own.known_holes().of(HoleKind::Lost).next().is_some() {
-        // Its end proves nothing: a corrupt batch may hide the lost ones.
-        return Ok(true);
-    }
-    let old_end = match last_batch_in(old).await? {
-        LastBatch::Found(last) => last.next_offset(),
-        LastBatch::Empty => return Ok(false),
-        LastBatch::Unreadable => return Ok(true),
-    };
-    let stored = Holes::in_dir(&own.dir()).await.unwrap_or_default();
-    let has_hole = stored.of(HoleKind::Placeholder).any(|hole| hole.start < old_end);
-    // A relocation also copies the extents past the log's end.
-    let ends_later = old_end > own.log_summary().end_offset
-        && !last_batch_in(&own.dir()).await?.reaches(old_end);
-    Ok(ends_later || has_hole)
-}
-
 /// Whether the log in `own` has the last segment of the one in `old`, based on its first batch.
 async fn continues(own: &Path, old: &Path) -> bool {
     let first_header = async |path: std::path::PathBuf| {
@@ -310,16 +303,4 @@ async fn continues(own: &Path, old: &Path) -> bool {
     };
     let header = first_header(old.join(&last.name)).await;
     header.is_some() && header == first_header(own.join(&last.name)).await
-}
-
-/// Whether `own` has the last batch in the directory `old`, or its log start offset has passed it.
-/// Two histories of a log may fork within a segment.
-async fn has_last_batch(own: &Partition, old: &Path) -> Result<bool, LogError> {
-    Ok(match last_batch_in(old).await? {
-        LastBatch::Found(last) => {
-            last.next_offset() <= own.log_summary().start_offset || own.has_flushed(&last).await
-        }
-        LastBatch::Empty => true,
-        LastBatch::Unreadable => false,
-    })
 }

@@ -12,7 +12,7 @@ use std::sync::Arc;
 use context::drives::Drive;
 use context::{Router, ShardContext, Sharded, private_dir, stream_dir};
 use futures_util::future::{LocalBoxFuture, join_all};
-use local_store::log::{DirOwner, LastBatch, last_batch_in, owner_of_dir};
+use local_store::log::{DirOwner, has_batches_in, owner_of_dir};
 use replica::{Partitions, ReplicaShard, partition_of_spill};
 use runtime::fs;
 use upkeep::partition_of;
@@ -117,7 +117,7 @@ impl DriveContents {
 async fn may_hold_records(dir: &Path) -> bool {
     match owner_of_dir(dir).await {
         Ok(DirOwner::Unfinished(_)) => false,
-        Ok(DirOwner::Unknown) => !matches!(last_batch_in(dir).await, Ok(LastBatch::Empty)),
+        Ok(DirOwner::Unknown) => has_batches_in(dir).await.unwrap_or(true),
         Ok(DirOwner::Topic(_)) | Err(_) => true,
     }
 }

@@ -18,7 +18,7 @@ use replica::{
 use runtime::time::{Instant, next_round, sleep};
 
 use super::failure::POLL_INTERVAL;
-use super::leftovers::Leftovers;
+use super::leftovers::{Leftovers, Origin};
 use crate::job::spawn_recovery;
 
 /// The most bytes that the last pass copies.
@@ -104,12 +104,12 @@ impl Relocator {
         let failure = match to.is_online() && !to.is_full() {
             false => "the directory is full or has failed".to_owned(),
             true => match self.transfer_and_switch(&log, &to).await {
-                Ok(true) => {
+                Ok(Some(origin)) => {
                     tracing::info!(partition = name, %dir, "moved a replica to another directory");
-                    return self.leftovers.note_copied(partition.id, from);
+                    return self.leftovers.note_from(partition.id, from, origin);
                 }
                 Err(error) if log.check().is_ok() => error.to_string(),
-                Ok(false) | Err(_) => {
+                Ok(None) | Err(_) => {
                     drives.note_progress(partition.id, to.id, None);
                     return;
                 }
@@ -119,14 +119,19 @@ impl Relocator {
         drives.end_relocation(partition.id, to.id);
     }
 
-    /// Returns false if the relocation was interrupted.
+    /// Returns `None` if the relocation was interrupted.
     async fn transfer_and_switch(
         &self,
         log: &OnlineLog,
         to: &Arc<Drive>,
-    ) -> Result<bool, LogError> {
+    ) -> Result<Option<Origin>, LogError> {
         let mut relocation = log.begin_relocation(to.clone()).await?;
         let switched = self.transfer_until_switched(log, to, &mut relocation).await;
+        let origin = match relocation.has_met_bad_sector() {
+            true => Origin::CopiedInPart,
+            false => Origin::Copied,
+        };
+
         match switched {
             Ok(true) => {}
             _ if relocation.copied_bytes() > 0
@@ -136,7 +141,7 @@ impl Relocator {
             }
             _ => relocation.abort().await,
         }
-        switched
+        Ok(switched?.then_some(origin))
     }
 
     async fn transfer_until_switched(

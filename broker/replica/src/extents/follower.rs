@@ -17,8 +17,8 @@ use context::{LogRateLimiter, WalReason};
 use futures_util::future::join_all;
 use metadata::{METADATA_GROUP, PartitionId, RaftGroupId};
 use raft_group::{
-    EntryKind, Message, RaftIndex, StepError, StoredPayload, Term, inline_payloads, is_append,
-    kind_of, split_append,
+    CONTRADICTS_COMMITTED, EntryKind, Message, RaftIndex, StepError, StoredPayload, Term,
+    inline_payloads, is_append, kind_of, split_append,
 };
 use runtime::fs::AlignedBuf;
 use runtime::sync::Semaphore;
@@ -44,6 +44,8 @@ const APPLY_WAIT: Duration = Duration::from_millis(2);
 const APPEND_OVERHEAD_BYTES: usize = 512;
 /// Shortest time between two log lines about invalid Raft messages.
 const REJECTION_LOG_INTERVAL: Duration = Duration::from_secs(10);
+/// The kind of the problem that a leader contradicts committed entries.
+const DIVERGED_REPLICAS: &str = "diverged-replicas";
 
 /// An append of at most one entry.
 struct Append {
@@ -136,6 +138,17 @@ impl Follower {
         self.extent_queues.shard.metrics.raft_messages_rejected.add(1);
         if self.state.rejection_log.is_due(REJECTION_LOG_INTERVAL) {
             tracing::warn!(%from, %group, reason, "dropped an invalid Raft message");
+        }
+
+        if reason == CONTRADICTS_COMMITTED {
+            let node = &self.extent_queues.shard.node;
+            let id = node.node_id().0;
+            let message = format!(
+                "node {id} has committed entries of Raft group {group} that its leader lacks, \
+                 because other nodes have lost writes or were put back from a disk snapshot; it \
+                 keeps them, so copy its data directories before you replace it"
+            );
+            node.problems.report(DIVERGED_REPLICAS, &id.to_string(), message);
         }
     }
 

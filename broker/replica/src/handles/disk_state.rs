@@ -186,6 +186,12 @@ impl DiskState {
                 }
             }
         }
+
+        for (group, shortage) in &mut groups {
+            if self.space_of_group(RaftGroupId(*group)) < Space::Scarce {
+                shortage.set_accepts_entries();
+            }
+        }
         groups
     }
 
@@ -213,19 +219,34 @@ impl DiskState {
         }
     }
 
-    /// Whether a produced batch would be stored on a full drive of a voter that the group cannot do
-    /// without. Such a batch would block the offset commits and deletions that follow it in the
-    /// group's log.
+    /// Whether the live replicas of a partition that have space are no majority, because another one
+    /// is on a full drive. A produced batch would block the offset commits and deletions that follow
+    /// it in the group's log.
     ///
-    /// A voter that drops one batch gets no later entry, so a voter with any replica of the group on
-    /// a full drive does not count towards the majority.
+    /// A voter that is full only for other partitions of the group counts, until some replica of this
+    /// partition is about to drop its batches. That replica would then get no later entry, so the group
+    /// needs a majority without any full drive.
     fn majority_lacks_space(&self, partition: &Partition) -> bool {
-        let (image, group) = (self.images.current(), partition.state.borrow().group());
+        let image = self.images.current();
+        let group = partition.state.borrow().group();
         let voters = image.voters(group);
-        let rejects =
+
+        let is_full =
             |node: &NodeId| self.report_of(*node).is_some_and(|it| it.is_full(group, partition.id));
-        let is_usable = |node: &&NodeId| image.is_live(**node) && !self.is_full_on(**node, group);
-        voters.iter().any(rejects) && voters.iter().filter(is_usable).count() <= voters.len() / 2
+        let may_drop = |node: &NodeId| {
+            self.report_of(*node).is_some_and(|it| it.may_drop(group, partition.id))
+        };
+        if !voters.iter().any(is_full) {
+            return false;
+        }
+
+        let needs_whole_voters = voters.iter().any(may_drop);
+        let lacks_space = |node: &NodeId| match needs_whole_voters {
+            true => self.is_full_on(*node, group),
+            false => is_full(node),
+        };
+        let usable = voters.iter().filter(|node| image.is_live(**node) && !lacks_space(node));
+        usable.count() <= voters.len() / 2
     }
 
     /// Counts an applied entry, and requests a check once enough has been written.

@@ -4,11 +4,15 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use metadata::{PartitionId, RaftGroupId};
+use metadata::{PartitionId, RaftGroupId, TopicId};
 use serde::{Deserialize, Serialize};
 
 /// A group with more partitions on full drives is reported as wholly full.
 const LISTED_PARTITIONS_MAX: usize = 1_024;
+
+/// In a list of full partitions: the node still accepts their entries as a follower. No partition has
+/// this id, so release 0.5 ignores it.
+const ACCEPTS_ENTRIES: PartitionId = PartitionId { topic: TopicId([0; 16]), index: -1 };
 
 /// The space of a drive, as far as it concerns other nodes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -38,6 +42,13 @@ impl GroupShortage {
             GroupShortage::NearlyFull => *self = GroupShortage::Full([id].into()),
             GroupShortage::Full(ids) if ids.len() < LISTED_PARTITIONS_MAX => _ = ids.insert(id),
             GroupShortage::Full(_) | GroupShortage::WhollyFull => *self = GroupShortage::WhollyFull,
+        }
+    }
+
+    /// Notes that no full drive has so little space that its followers drop entries.
+    pub(crate) fn set_accepts_entries(&mut self) {
+        if let GroupShortage::Full(ids) = self {
+            ids.insert(ACCEPTS_ENTRIES);
         }
     }
 
@@ -77,6 +88,14 @@ impl SpaceReport {
             Some(GroupShortage::NearlyFull) | None => self.best_drive == DiskReport::Full,
         }
     }
+
+    /// Whether that replica may drop the partition's batches, and with them all later entries.
+    pub(crate) fn may_drop(&self, group: RaftGroupId, id: PartitionId) -> bool {
+        let shortage = self.groups.get(&group.0);
+        let accepts =
+            matches!(shortage, Some(GroupShortage::Full(ids)) if ids.contains(&ACCEPTS_ENTRIES));
+        self.is_full(group, id) && !accepts
+    }
 }
 
 impl From<DiskReport> for SpaceReport {
@@ -92,7 +111,7 @@ mod tests {
 
     #[test]
     fn a_report_lists_the_full_partitions_of_a_group_until_they_are_too_many() {
-        let id = |index| PartitionId { topic: metadata::TopicId([1; 16]), index };
+        let id = |index| PartitionId { topic: TopicId([1; 16]), index };
         let report = |full: usize| {
             let mut shortage = GroupShortage::NearlyFull;
             (0..full).for_each(|index| shortage.add_full(id(index as i32 + 1)));

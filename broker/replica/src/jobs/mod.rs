@@ -4,7 +4,6 @@
 //! that the shard still owns that replica, and that the condition has lasted. Otherwise it fails with
 //! `LogError::Deleted` or `LogError::Offline`, so a job cannot act on a stale result.
 
-mod copy_check;
 pub(crate) mod locked_log;
 pub(crate) mod offline_log;
 pub(crate) mod online_log;

@@ -306,6 +306,11 @@ impl OnlineLog {
         }
     }
 
+    /// Makes the next reads open the files by their names.
+    pub fn close_files(&self) {
+        self.partition().log.close_files();
+    }
+
     /// Durably records that no replica has a valid copy of a corrupt segment.
     pub fn mark_unrepairable(&self, base_offset: i64) -> Operation<'_, ()> {
         self.run(async move {

@@ -105,6 +105,11 @@ impl LogRelocation<'_> {
         })
     }
 
+    /// Whether the copy has zeros for a block of batches that could not be read.
+    pub fn has_met_bad_sector(&self) -> bool {
+        self.copy.has_met_bad_sector()
+    }
+
     /// Keeps the unfinished copy as a stray, because its source has failed.
     pub async fn keep(self) -> Result<(), LogError> {
         self.copy.keep().await

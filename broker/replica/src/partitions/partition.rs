@@ -10,10 +10,9 @@ use std::sync::Arc;
 
 use context::drives::{Drive, DriveLease};
 use local_store::checkpoint::{ChangeMark, Tracked};
-use local_store::log::{Holes, LeaderEpochs, Log, LogError, ReadRequest};
+use local_store::log::{Holes, LeaderEpochs, Log, LogError};
 use metadata::{PartitionId, TopicId};
 use partition::{ColdLog, PartitionState, ProducerStates, Purge, Wake};
-use record::BatchHeader;
 use runtime::sync::Semaphore;
 
 use crate::format::replica_drives::ReplicaDrives;
@@ -123,19 +122,6 @@ impl Partition {
     /// Whether compaction, retention or a repair is changing closed segments.
     pub fn is_under_maintenance(&self) -> bool {
         self.log.is_under_maintenance()
-    }
-
-    /// Whether the replica has flushed exactly this batch.
-    pub async fn has_flushed(&self, batch: &BatchHeader) -> bool {
-        let offset = batch.base_offset;
-        let request =
-            ReadRequest { offset, bytes_max: 1, min_one_batch: true, offset_end: i64::MAX };
-        if !self.is_owned.get() || self.files.are_resetting() {
-            return false;
-        }
-        let read = self.flush_log().read(request).await;
-        self.is_owned.get()
-            && read.is_ok_and(|read| BatchHeader::parse(&read.bytes).is_ok_and(|it| it == *batch))
     }
 
     /// Applies an event that may change offsets without a Raft entry, and notifies the fetches if it

@@ -7,8 +7,8 @@ use std::path::PathBuf;
 
 use context::{NodeContext, private_dir};
 use local_store::log::{
-    DirOwner, FoundBatches, LastBatch, LostRange, ReadBatches, ReadRequest, STRAY_DIR_SUFFIX,
-    UNCONFIRMED_DIR_SUFFIX, last_batch_in, lost_batches_in, owner_of_dir,
+    DirOwner, FoundBatches, LostRange, ReadBatches, ReadRequest, STRAY_DIR_SUFFIX,
+    UNCONFIRMED_DIR_SUFFIX, end_offset_in, lost_batches_in, owner_of_dir,
 };
 use metadata::PartitionId;
 use runtime::{Mutant, fs};
@@ -142,9 +142,9 @@ pub async fn longest_restored(
     for dir in restored.or(Err(ReadError::Storage))? {
         let owner = owner_of_dir(&dir).await.or(Err(ReadError::Storage))?;
         if matches!(owner, DirOwner::Topic(topic) if topic == id.topic.0)
-            && let LastBatch::Found(last) = last_batch_in(&dir).await.or(Err(ReadError::Storage))?
+            && let Some(end_offset) = end_offset_in(&dir).await.or(Err(ReadError::Storage))?
         {
-            longest = longest.max(Some((last.next_offset(), dir)));
+            longest = longest.max(Some((end_offset, dir)));
         }
     }
     Ok(longest)

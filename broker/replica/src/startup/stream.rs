@@ -64,8 +64,11 @@ pub enum StreamError {
 
 fn remedy(error: &WalError) -> &'static str {
     match error {
-        WalError::Corrupt { .. } | WalError::MissingFile { .. } => data_dir::LOST_WAL_REMEDY,
-        _ => "",
+        WalError::Corrupt { .. }
+        | WalError::Truncated { .. }
+        | WalError::MissingFile { .. }
+        | WalError::BadIdentity { .. } => data_dir::LOST_WAL_REMEDY,
+        WalError::Failed { .. } | WalError::Io { .. } => "",
     }
 }
 

@@ -4,18 +4,17 @@
 //! |---|---|
 //! | `scan.rs` | finds them at a start, and on a drive that returns |
 //! | `list.rs` | lists and counts those that are kept, and deletes one on request |
-//! | `unconfirmed.rs` | compares a stray with the committed log, then deletes or keeps it |
-//! | `sample.rs` | reads the batches that are compared |
-//! | `torn.rs` | compares the bytes of one whose last batch cannot be found |
-//! | `marked.rs` | looks for the offsets of its unrepairable segments on other nodes |
+//! | `unconfirmed.rs` | has each stray in doubt compared, then deletes or keeps it |
+//! | `comparison.rs` | compares a stray's contents with the partition's batches, without I/O |
+//! | `committed.rs` | reads those batches, from this node's replica or from the others |
 
+mod committed;
+mod comparison;
 mod list;
-mod marked;
-mod sample;
 mod scan;
-mod torn;
 mod unconfirmed;
 
+pub(crate) use committed::CommittedReader;
 pub(crate) use list::StrayCounter;
 pub use list::{Stray, delete_stray, list_strays};
 pub use local_store::log::UNCOMMITTED_PREFIX;

@@ -1,19 +1,13 @@
-//! Confirms or deletes the strays whose records the partition's replicas are expected to have.
+//! The one judge of directories in doubt: deletes an unconfirmed stray, or keeps it for an operator.
 //!
-//! A replica's files may reach beyond its WAL because a copy was interrupted, or because the WALs of
-//! all replicas were put back to a backup. The node cannot tell which when it truncates them, and
-//! leader epochs do not help: terms are reused after a rollback. The same doubt concerns a directory
-//! that the metadata places elsewhere at a start, and the segments of a stale replica. Such records
-//! become an *unconfirmed* stray, whose first and last batch are compared with the committed ones:
+//! A node often cannot tell whether a directory holds a last copy. Its files may reach beyond the WAL
+//! because a copy was interrupted, or because the WALs of all replicas were put back. A move or a
+//! crash may have left it. Every such directory is renamed without being examined.
 //!
-//! - If the partition has both and no hole between them, or has released them, the stray is
-//!   deleted.
-//! - If it has another batch in the place of one, or no replica can read some of the stray's
-//!   records, the stray stays for an operator. `marked.rs` checks its unrepairable segments.
-//! - `torn.rs` compares a stray whose last batch cannot be found.
-//! - A stray of uncommitted Raft entries yields to the batches of a later leader, as those entries
-//!   would have.
-//! - Until it has reached their offsets, the stray is listed like any other.
+//! This job then reads the partition beside the stray's contents:
+//! - it deletes the stray if every read succeeds, and every valid batch is equal or released;
+//! - it keeps the stray if a batch differs, or no replica can read one of its offsets;
+//! - otherwise it waits, and the stray is listed like any other.
 //!
 //! Lives on: the metadata shard, one task. The names on the drives are the only durable state.
 
@@ -24,35 +18,37 @@ use std::path::{Path, PathBuf};
 use std::rc::Rc;
 use std::time::Duration;
 
-use cluster::{CheckpointedEnds, Peers};
 use context::{Images, Router, ShardContext, Sharded};
-use local_store::log::{HoleKind, Holes, LogError, LogStore, Proof, ReadRequest, RenameReason};
-use metadata::{PartitionId, TopicId};
-use record::BatchHeader;
-use replica::{
-    Membership, Obsolete, OnlineLog, OtherSources, PartitionReader, Partitions, ReadError,
-    is_deleted,
+use local_store::log::{
+    DirCursor, DirOwner, Holes, LogError, LogStore, PARTITION_METADATA, Proof, RenameReason,
+    UNCOMMITTED_PREFIX, owner_of_dir,
 };
+use metadata::{PartitionId, TopicId};
+use replica::{Membership, index_of_stray, is_deleted, partition_of_spill};
+use runtime::fs;
 use runtime::sync::Notify;
 use runtime::task::yield_if_slice_used;
-use runtime::time::sleep;
+use runtime::time::{Instant, sleep};
 
-use super::marked::{MarkedOffsets, read_chunk};
-use super::sample::{Batches, Sample, read_sample, read_valid_batches};
-use super::torn::TornCopy;
-use crate::log_start_peers::{REPLICA_WAIT_MAX, log_start_of_peers};
+use super::committed::{Committed, CommittedReader};
+use super::comparison::{Comparison, Differs, Rules};
+use super::scan::unreadable;
 
 /// Short, so that new records at a stray's offsets are seen before they are compacted or deleted.
 const ROUND_INTERVAL: Duration = Duration::from_millis(500);
+/// One stray's share of a round, so that a large one does not hold up the others.
+const TURN_MAX: Duration = Duration::from_secs(2);
+/// A stray that cannot be read is tried again after a pause that doubles within this range.
+const RETRY_AFTER: Range<Duration> = ROUND_INTERVAL..Duration::from_secs(600);
 
-/// What the committed log shows about records in a stray. Of several, the greatest counts.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Finding {
-    /// The partition has them, or has released them.
+/// What the committed log shows about a stray.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Finding {
+    /// The partition has its records, or has released them.
     Redundant,
-    Unknown,
-    /// The partition has continued without them.
+    /// The partition has continued without some of them.
     Lost,
+    Unknown,
 }
 
 /// The comparison has found that the partition has, or has released, all records of a stray.
@@ -61,9 +57,13 @@ struct RedundantStray;
 impl Proof for RedundantStray {}
 
 /// What is kept of a stray between rounds.
-struct Contents {
-    batches: Batches,
-    marked: MarkedOffsets,
+#[derive(Default)]
+struct Progress {
+    partition: Option<PartitionId>,
+    cursor: DirCursor,
+    comparison: Comparison,
+    /// When the stray last failed to be read, and the pause since.
+    failure: Option<(Instant, Duration)>,
 }
 
 /// A listing of the drives that the task has yet to take.
@@ -77,12 +77,9 @@ pub(crate) struct Listing {
 pub(crate) struct UnconfirmedStrays {
     pub shard: ShardContext,
     pub images: Images,
-    pub partitions: Partitions,
     pub membership: Membership,
     pub log_store: Rc<LogStore>,
-    pub reader: Rc<PartitionReader>,
-    pub read_fallback: OtherSources,
-    pub peers: Rc<Peers>,
+    pub committed: Rc<CommittedReader>,
     pub listing: Listing,
 }
 
@@ -94,29 +91,26 @@ impl UnconfirmedStrays {
     }
 
     pub async fn run_loop(self: Rc<Self>) {
-        let mut pending: BTreeMap<PathBuf, Option<Contents>> = BTreeMap::new();
+        let mut pending: BTreeMap<PathBuf, Progress> = BTreeMap::new();
         loop {
             if let Some(dirs) = self.listing.dirs.take() {
                 let mut known = std::mem::take(&mut pending);
                 for dir in dirs {
-                    let contents = known.remove(&dir).flatten();
-                    pending.insert(dir, contents);
+                    let progress = known.remove(&dir).unwrap_or_default();
+                    pending.insert(dir, progress);
                 }
             }
             if pending.is_empty() {
                 self.listing.changed.notified().await;
                 continue;
             }
+
             // A directory may have been listed while its files were still being moved into it.
             let is_idle = |there: Rc<Self>| async move { !there.log_store.is_setting_aside() };
             if self.all_shards(is_idle).await {
-                for (dir, mut contents) in std::mem::take(&mut pending) {
-                    let resolved = self.resolve(&dir, &mut contents).await;
-                    if let Err(error) = &resolved {
-                        tracing::debug!(%error, "failed to examine a stray directory; will retry");
-                    }
-                    if !matches!(resolved, Ok(true)) {
-                        pending.insert(dir, contents);
+                for (dir, mut progress) in std::mem::take(&mut pending) {
+                    if !self.resolve_if_due(&dir, &mut progress).await {
+                        pending.insert(dir, progress);
                     }
                     yield_if_slice_used().await;
                 }
@@ -125,202 +119,144 @@ impl UnconfirmedStrays {
         }
     }
 
+    /// Like [`UnconfirmedStrays::resolve`], but spares a drive that has failed to read the stray.
+    async fn resolve_if_due(&self, dir: &Path, progress: &mut Progress) -> bool {
+        if progress.failure.is_some_and(|(at, pause)| at.elapsed() < pause) {
+            return false;
+        }
+
+        let failure = progress.failure.take();
+        self.resolve(dir, progress).await.unwrap_or_else(|error| {
+            tracing::debug!(%error, "failed to examine a stray directory; will retry");
+            let pause = failure.map_or(RETRY_AFTER.start, |(_, pause)| pause * 2);
+            progress.failure = Some((Instant::now(), pause.min(RETRY_AFTER.end)));
+            false
+        })
+    }
+
     /// Deletes or confirms a stray, and returns whether it could do either.
-    async fn resolve(
-        self: &Rc<Self>,
-        dir: &Path,
-        contents: &mut Option<Contents>,
-    ) -> Result<bool, LogError> {
-        let Contents { batches, marked } = match contents {
-            Some(known) => known,
-            None => {
-                let batches = read_sample(dir).await?;
-                let Ok(marked) = MarkedOffsets::of(dir).await else { return Ok(false) };
-                contents.insert(Contents { batches, marked })
-            }
-        };
-        let finding = match batches {
-            &mut Batches::Sampled(sample) => {
-                let of_marked = self.examine_marked(sample.id, marked).await;
-                of_marked.max(self.examine(dir, sample).await)
-            }
-            Batches::Unreadable(id, torn) => {
-                let of_marked = self.examine_marked(*id, marked).await;
-                let Some(finding) = self.examine_torn(dir, *id, torn).await else {
-                    *batches = read_valid_batches(dir, *id).await?;
-                    return Ok(false);
-                };
-                of_marked.max(finding)
-            }
-            Batches::None if marked.first().is_none() => Finding::Redundant,
-            Batches::None | Batches::Hidden => Finding::Lost,
-        };
-        match finding {
+    async fn resolve(&self, dir: &Path, progress: &mut Progress) -> Result<bool, LogError> {
+        match self.examine(dir, progress).await? {
             Finding::Unknown => return Ok(false),
             Finding::Lost => self.log_store.confirm_stray(dir).await?,
             Finding::Redundant => {
-                self.log_store
-                    .dispose_of(&[dir.to_owned()], RenameReason::deletion(RedundantStray))
-                    .await?;
+                let deletion = RenameReason::deletion(RedundantStray);
+                self.log_store.dispose_of(&[dir.to_owned()], deletion).await?;
                 tracing::info!(dir = %dir.display(), "deleting a stray directory that is redundant");
             }
         }
         Ok(true)
     }
 
-    async fn examine_marked(&self, id: PartitionId, marked: &mut MarkedOffsets) -> Finding {
-        let Some(first) = marked.first() else { return Finding::Redundant };
-        let log_start = log_start_of_peers(&self.peers, id).await.map(|it| it.end_offset());
-        let image = self.images.current();
-        let Some(topic) = image.topic_by_id(id.topic) else {
-            let is_deleted = is_deleted(&image, id.topic);
-            return if is_deleted { Finding::Redundant } else { Finding::Unknown };
-        };
-        // Other records may have taken the offsets of hidden batches, which cannot be compared.
-        let may_differ = !self.is_one_history(id.topic);
-        match log_start {
-            _ if may_differ || !self.membership.has_other_replicas(id) => Finding::Lost,
-            None => Finding::Unknown,
-            // The upload may have skipped them.
-            Some(start) if start > first && topic.config.wants_cold_log() => Finding::Lost,
-            Some(start) => marked.search(&self.read_fallback, id, start).await,
+    async fn examine(&self, dir: &Path, progress: &mut Progress) -> Result<Finding, LogError> {
+        if progress.partition.is_none() {
+            progress.partition = partition_of_stray(dir).await?;
         }
-    }
-
-    /// `None` if the stray's bytes cannot be compared with the partition's.
-    async fn examine_torn(
-        self: &Rc<Self>,
-        dir: &Path,
-        id: PartitionId,
-        torn: &mut TornCopy,
-    ) -> Option<Finding> {
-        let image = self.images.current();
-        let Some(placement) = image.placement_by_id(id) else {
-            let is_deleted = is_deleted(&image, id.topic);
-            return Some(if is_deleted { Finding::Redundant } else { Finding::Lost });
-        };
-        if self.peers.other_replicas(id).is_empty() {
-            return Some(Finding::Lost);
+        let Some(id) = progress.partition else { return Ok(Finding::Redundant) };
+        if is_deleted(&self.images.current(), id.topic) {
+            return Ok(Finding::Redundant);
         }
-        // Two replicas with lost ranges would each take the other's stray for the proof.
-        let has_lost_range = move |there: Rc<Self>| async move {
-            let own = there.partitions.get(id);
-            own.is_none_or(|it| it.known_holes().of(HoleKind::Lost).next().is_some())
-        };
-        if placement.replicas.contains(&image.node)
-            && self.on(placement.shard, has_lost_range).await
-        {
-            return Some(Finding::Unknown);
-        }
-        let Some(start) = log_start_of_peers(&self.peers, id).await else {
-            return Some(Finding::Unknown);
-        };
-        torn.search(dir, &self.read_fallback, id, start.end_offset(), self.may_compact(id)).await
-    }
 
-    /// Whether compaction explains a difference between a stray and the partition.
-    fn may_compact(&self, id: PartitionId) -> bool {
-        let image = self.images.current();
-        // A replica that has lost its sources fills their offsets as compaction would.
-        image.topic_by_id(id.topic).is_some_and(|it| it.config.cleanup_policy.compact)
-            && self.membership.has_other_replicas(id)
-            && self.is_one_history(id.topic)
-    }
-
-    /// Whether no other records can have taken the offsets of the topic's committed ones.
-    fn is_one_history(&self, topic: TopicId) -> bool {
-        let image = self.images.current();
-        !image.unclean.has_affected(topic) && !image.may_have_lost_topics()
-    }
-
-    async fn examine(self: &Rc<Self>, dir: &Path, mut sample: Sample) -> Finding {
-        let (id, image) = (sample.id, self.images.current());
-        let Some(placement) = image.placement_by_id(id) else {
-            return if is_deleted(&image, id.topic) {
-                Finding::Redundant
-            } else {
-                Finding::Unknown
+        let Progress { cursor, comparison, .. } = progress;
+        let mut source = None;
+        let mut began = Instant::now();
+        while began.elapsed() < TURN_MAX {
+            let Some(offset) = comparison.wanted() else {
+                match cursor.next(dir).await? {
+                    Some(parts) => comparison.extend(parts),
+                    None => return Ok(Finding::Redundant),
+                }
+                continue;
             };
-        };
-        sample.is_replaceable &= self.is_one_history(id.topic);
-        let may_compact = self.may_compact(id);
-        if placement.replicas.contains(&image.node) {
-            let ask = move |there: Rc<Self>| there.examine_here(sample, may_compact);
-            return self.on(placement.shard, ask).await;
+
+            if source.is_none() {
+                source = self.committed.source_of(id).await;
+                // A silent peer must not use up the turn.
+                began = Instant::now();
+            }
+            let Some(source) = &source else { return Ok(Finding::Unknown) };
+
+            let committed = self.committed.read(id, source, offset).await;
+            let rules = self.rules(dir, id);
+            let compared = match committed {
+                Committed::StartsAt(start) if self.may_lack_upload(dir, id, start).await? => {
+                    Err(Differs)
+                }
+                Committed::StartsAt(start) => {
+                    comparison.release_before(start);
+                    Ok(())
+                }
+                Committed::Batches(found) => {
+                    found.iter().try_for_each(|found| comparison.accept(found, rules))
+                }
+                Committed::End if comparison.is_at_invalid_bytes() => comparison.accept_end(rules),
+                Committed::End | Committed::Unknown => return Ok(Finding::Unknown),
+                Committed::Corrupt => Err(Differs),
+            };
+            if compared.is_err() {
+                return Ok(Finding::Lost);
+            }
+            yield_if_slice_used().await;
         }
-        let log_start = log_start_of_peers(&self.peers, id).await.map_or(0, |it| it.end_offset());
-        let mut finding = Finding::Redundant;
-        for kept in [sample.first, sample.last].iter().filter(|it| it.next_offset() > log_start) {
-            let offset = kept.last_offset();
-            let request =
-                ReadRequest { offset, bytes_max: 1, min_one_batch: true, offset_end: i64::MAX };
-            let read = self.read_fallback.read(id, request, ReadError::Storage).await;
-            let found = read.ok().and_then(|read| BatchHeader::parse(&read.bytes).ok());
-            finding = finding.max(sample.compare(kept, found.as_ref(), may_compact));
-        }
-        let offsets = sample.start_offset.max(log_start)..sample.last.next_offset();
-        finding.max(self.search_peers_for_holes(dir, id, offsets).await)
+        Ok(Finding::Unknown)
     }
 
-    /// Reads those of a stray's offsets that no replica reports as checkpointed without a hole.
-    /// Waiting for such a report would not do: a replica forgets corruption when it restarts.
-    async fn search_peers_for_holes(
+    fn rules(&self, dir: &Path, id: PartitionId) -> Rules {
+        let image = self.images.current();
+        let may_have_forked = image.unclean.has_affected(id.topic) || image.may_have_lost_topics();
+        let topic = image.topic_by_id(id.topic);
+        let is_compacted = topic.is_some_and(|it| it.config.cleanup_policy.compact);
+        let name = dir.file_name().unwrap_or_default().to_string_lossy();
+
+        Rules {
+            // A replica that has lost its sources fills their offsets as compaction would.
+            may_compact: is_compacted && self.membership.has_other_replicas(id) && !may_have_forked,
+            is_replaceable: name.starts_with(UNCOMMITTED_PREFIX) && !may_have_forked,
+            may_have_forked,
+        }
+    }
+
+    /// Whether the offsets before `log_start` went to the object store, and the stray has a segment
+    /// there that is marked as unrepairable. The upload may have skipped its records.
+    async fn may_lack_upload(
         &self,
         dir: &Path,
         id: PartitionId,
-        offsets: Range<i64>,
-    ) -> Finding {
-        let mut offset = offsets.start;
-        for peer in self.peers.other_replicas(id) {
-            let ends = self.peers.call_remote(peer, CheckpointedEnds(vec![id]), REPLICA_WAIT_MAX);
-            offset = ends.await.unwrap_or_default().into_iter().flatten().fold(offset, i64::max);
+        log_start: i64,
+    ) -> Result<bool, LogError> {
+        let image = self.images.current();
+        if !image.topic_by_id(id.topic).is_some_and(|it| it.config.wants_cold_log()) {
+            return Ok(false);
         }
-        let Ok(own_holes) = Holes::in_dir(dir).await else { return Finding::Unknown };
-        while offset < offsets.end {
-            if let Some(hole) =
-                own_holes.of(HoleKind::Placeholder).find(|hole| hole.contains(&offset))
-            {
-                offset = hole.end;
-                continue;
-            }
-            if self.peers.other_replicas(id).is_empty() {
-                return Finding::Unknown;
-            }
-            match read_chunk(&self.read_fallback, id, offset).await {
-                Ok(read) => offset = read.next_offset,
-                Err(finding) => return finding,
-            }
-        }
-        Finding::Redundant
+
+        let marked = Holes::marked_in(dir).await.map_err(|error| unreadable(dir, &error))?;
+        Ok(marked.first().is_some_and(|offsets| offsets.start < log_start))
+    }
+}
+
+/// `None` if a crash left the stray without its topic's id. Nothing is truncated before that is
+/// written.
+async fn partition_of_stray(dir: &Path) -> Result<Option<PartitionId>, LogError> {
+    let name = dir.file_name().unwrap_or_default().to_string_lossy();
+    if let Some(id) = name.rsplit_once('.').and_then(|(source, _)| partition_of_spill(source)) {
+        return Ok(Some(id));
     }
 
-    /// Compares with this shard's replica, which must also have no hole between the two batches.
-    async fn examine_here(self: Rc<Self>, sample: Sample, may_compact: bool) -> Finding {
-        let Some(Ok(log)) = self.partitions.get(sample.id).as_ref().map(OnlineLog::of) else {
-            return Finding::Unknown;
-        };
-        let partition = log.partition();
-        // Reads of a lost range may come from this very stray, even from beyond a corrupt batch.
-        let may_be_needed =
-            || partition.known_holes().of(HoleKind::Lost).any(|it| it.end > sample.start_offset);
-        if may_be_needed() {
-            return Finding::Unknown;
+    let topic = match owner_of_dir(dir).await? {
+        DirOwner::Topic(topic) => TopicId(topic),
+        DirOwner::Unfinished(_) => return Ok(None),
+        DirOwner::Unknown => {
+            let path = dir.join(PARTITION_METADATA);
+            if !fs::exists(&path).await.map_err(|error| unreadable(&path, &error))? {
+                return Ok(None);
+            }
+            // No topic has this id, so a stray with a corrupt file stays.
+            TopicId([0; 16])
         }
-        let log_start = partition.local_start_offset();
-        let mut finding = Finding::Redundant;
-        for kept in [sample.first, sample.last].iter().filter(|it| it.next_offset() > log_start) {
-            let read = self.reader.read_committed_batches(sample.id, kept.last_offset(), 1).await;
-            let found = read.ok().and_then(|read| BatchHeader::parse(read.first()?).ok());
-            finding = finding.max(sample.compare(kept, found.as_ref(), may_compact));
-        }
-        let offsets = sample.start_offset..sample.last.next_offset();
-        if finding == Finding::Redundant
-            && (!log.is_copy_of(offsets, &self.membership).await || may_be_needed())
-        {
-            return Finding::Unknown;
-        }
-        finding
-    }
+    };
+
+    // No partition has this index, so a stray that was renamed stays.
+    Ok(Some(PartitionId { topic, index: index_of_stray(&name).unwrap_or(-1) }))
 }
 
 impl Sharded for UnconfirmedStrays {

@@ -6,6 +6,7 @@ use std::time::Instant;
 
 use config::NodeConfig;
 use limiter::TokenBucket;
+use runtime::seccomp::OptionalCall;
 
 use crate::error::{ApiError, Result};
 
@@ -53,7 +54,9 @@ pub fn at_low_priority<T: Send>(work: impl FnOnce() -> Result<T> + Send) -> Resu
             std::thread::Builder::new().name("console-search".into()).stack_size(STACK_BYTES);
         let started = thread.spawn_scoped(scope, || {
             // On Linux this applies to the calling thread.
-            let _ = rustix::process::nice(NICENESS);
+            if OptionalCall::SetPriority.is_allowed() {
+                let _ = rustix::process::nice(NICENESS);
+            }
             work()
         });
         let thread =

@@ -64,6 +64,8 @@ mod realtime;
 mod ring;
 #[path = "../linux/run_queue_clock.rs"]
 mod run_queue_clock;
+#[path = "../linux/seccomp.rs"]
+pub mod seccomp;
 #[path = "../linux/signal.rs"]
 pub mod signal;
 #[path = "../linux/socket.rs"]

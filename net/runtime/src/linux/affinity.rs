@@ -4,6 +4,7 @@ use std::cell::RefCell;
 use std::io;
 
 use crate::cpus::{Cpus, ShardCpus, format_list};
+use crate::seccomp::OptionalCall;
 
 /// The thread id that stands for the caller.
 const THIS_THREAD: libc::pid_t = 0;
@@ -45,6 +46,11 @@ fn is_change(cpus: &Cpus) -> bool {
 }
 
 fn set_affinity(thread: libc::pid_t, cpus: &Cpus) {
+    if !OptionalCall::SetAffinity.is_allowed() {
+        tracing::warn!("a seccomp filter forbids pinning a thread; it runs unpinned");
+        return;
+    }
+
     let set = cpu_set(cpus);
     // SAFETY: `set` is valid for reading its size.
     if unsafe { libc::sched_setaffinity(thread, size_of_val(&set), &set) } != 0 {

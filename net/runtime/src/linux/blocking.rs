@@ -13,6 +13,7 @@ use super::completion::completion_pair;
 use super::queue::{Receiver, Sender, start_worker};
 use super::realtime::thread_cpu_ns;
 use super::shard::Shard;
+use crate::seccomp::OptionalCall;
 use crate::{embedding, helper_time};
 
 type Job = Box<dyn FnOnce() + Send>;
@@ -79,8 +80,10 @@ impl Threads {
         if cell.get().is_none()
             && let Ok(thread) = HelperThread::start(name)
         {
-            // SAFETY: the call takes no pointers. On Linux it changes only the calling thread.
-            thread.queue(move || _ = unsafe { libc::setpriority(libc::PRIO_PROCESS, 0, nice) });
+            if OptionalCall::SetPriority.is_allowed() {
+                // SAFETY: the call takes no pointers. On Linux it changes only the calling thread.
+                thread.queue(move || _ = unsafe { libc::setpriority(libc::PRIO_PROCESS, 0, nice) });
+            }
             let _ = cell.set(thread);
         }
         cell.get().unwrap_or(&self.helper)

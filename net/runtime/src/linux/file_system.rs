@@ -16,11 +16,23 @@ use std::path::Path;
 use std::sync::{Arc, Mutex, PoisonError};
 
 use super::blocking;
+use crate::embedding;
+use crate::seccomp::OptionalCall;
 
 pub struct FileSystem {
     /// The directory's device and inode, which are not reused while it is open.
     id: (u64, u64),
-    files: Arc<Files>,
+    /// `None` only while it is dropped.
+    files: Option<Arc<Files>>,
+}
+
+impl Drop for FileSystem {
+    /// Closing a file without a name waits for the journal, so a drive that hangs would block the shard.
+    fn drop(&mut self) {
+        let files = self.files.take();
+        // Without a thread, the files are closed here.
+        let _ = embedding::spawn_thread("close-drive".to_owned(), move || drop(files));
+    }
 }
 
 struct Files {
@@ -36,13 +48,14 @@ impl FileSystem {
         let path = path.to_owned();
         blocking::run(move || {
             let dir = File::open(&path)?;
-            if !kernel_reports_errors() || !is_dependable(&dir)? {
+            let is_usable = OptionalCall::Syncfs.is_allowed() && kernel_reports_errors();
+            if !is_usable || !is_dependable(&dir)? {
                 return Ok(None);
             }
             let scratch = File::options().write(true).custom_flags(libc::O_TMPFILE).open(&path)?;
             let stat = dir.metadata()?;
             let files = Arc::new(Files { dir, scratch, failure: Mutex::default() });
-            Ok(Some(FileSystem { id: (stat.dev(), stat.ino()), files }))
+            Ok(Some(FileSystem { id: (stat.dev(), stat.ino()), files: Some(files) }))
         })
         .await
     }
@@ -52,7 +65,7 @@ impl FileSystem {
     }
 
     pub async fn sync(&self) -> io::Result<()> {
-        let files = Arc::clone(&self.files);
+        let files = self.files.clone().expect("it is open");
         blocking::run_on_new_thread(move || files.sync()).await
     }
 }

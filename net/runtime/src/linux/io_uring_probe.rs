@@ -5,11 +5,12 @@ use std::io;
 use io_uring::{IoUring, opcode};
 
 use super::limits;
+use super::seccomp;
 use crate::shards::IoUringUnavailable;
 
 /// Creates a small ring and passes one operation through it.
 pub(super) fn probe() -> Result<(), IoUringUnavailable> {
-    if seccomp_kills() {
+    if seccomp::kills_for(&[libc::SYS_io_uring_setup, libc::SYS_io_uring_enter]) {
         let source = io::Error::other("its system calls end the process with SIGSYS");
         return Err(IoUringUnavailable::Denied { source });
     }
@@ -33,7 +34,7 @@ pub(super) fn explain(source: io::Error) -> IoUringUnavailable {
             setting => IoUringUnavailable::Disabled { setting },
         },
         // Podman's and some other profiles return ENOSYS for calls that they do not allow.
-        Some(libc::ENOSYS) if has_seccomp_filter() => IoUringUnavailable::Denied { source },
+        Some(libc::ENOSYS) if seccomp::has_filter() => IoUringUnavailable::Denied { source },
         _ => IoUringUnavailable::Missing { source },
     }
 }
@@ -41,41 +42,4 @@ pub(super) fn explain(source: io::Error) -> IoUringUnavailable {
 fn disabled_setting() -> u8 {
     let text = std::fs::read_to_string("/proc/sys/kernel/io_uring_disabled");
     text.ok().and_then(|text| text.trim().parse().ok()).unwrap_or(0)
-}
-
-fn has_seccomp_filter() -> bool {
-    // SAFETY: plain system call without pointers.
-    unsafe { libc::prctl(libc::PR_GET_SECCOMP) == libc::SECCOMP_MODE_FILTER as i32 }
-}
-
-/// Whether a filter kills instead of returning an error, as systemd's `SystemCallFilter` does by
-/// default. Only a child process can find that out.
-fn seccomp_kills() -> bool {
-    if !has_seccomp_filter() {
-        return false;
-    }
-    // SAFETY: the child makes only async-signal-safe calls. Both io_uring calls fail on their
-    // invalid arguments without touching memory. `status` is valid for writing.
-    unsafe {
-        let child = libc::fork();
-        if child == 0 {
-            libc::prctl(libc::PR_SET_DUMPABLE, 0 as libc::c_ulong);
-            libc::syscall(libc::SYS_io_uring_setup, 0usize, 0usize);
-            libc::syscall(
-                libc::SYS_io_uring_enter,
-                -1isize,
-                0usize,
-                0usize,
-                0usize,
-                0usize,
-                0usize,
-            );
-            libc::_exit(0);
-        }
-        let mut status = 0;
-        child > 0
-            && libc::waitpid(child, &mut status, 0) == child
-            && libc::WIFSIGNALED(status)
-            && libc::WTERMSIG(status) == libc::SIGSYS
-    }
 }

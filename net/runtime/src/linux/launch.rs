@@ -11,6 +11,7 @@ use futures_lite::future;
 use super::affinity::SHARD_CPUS;
 use super::cpu_latency::{LatencyBound, SyncedWrites};
 use super::mailbox::Mailbox;
+use super::seccomp;
 use crate::embedding::{self, Embedding};
 use crate::shards::{self, Context, IoBackend, Options, ShardId, StartError};
 
@@ -47,6 +48,9 @@ where
     F: Fn(Context<M>) -> Fut + Clone + Send + 'static,
     Fut: Future<Output = ()> + 'static,
 {
+    // This may fork, which takes longer once the shards have their memory.
+    seccomp::probe();
+
     let mut cpu_latency = LatencyBound::new(opts)?;
     let plan = opts.cpu_plan();
     let (report, reports) = mpsc::channel();

@@ -46,6 +46,7 @@ mod realtime;
 mod ring;
 mod run_queue_clock;
 mod run_queues;
+pub mod seccomp;
 mod shard;
 mod shared_streams;
 mod stall_detector;

@@ -15,6 +15,7 @@ use super::shard::Shard;
 use super::syscalls;
 use crate::buffer_pool;
 use crate::fs::{ALIGNMENT, AlignedBuf, DriveQueue, Transfer};
+use crate::seccomp::OptionalCall;
 use crate::sync::Semaphore;
 use crate::task::{self, Class};
 
@@ -183,8 +184,11 @@ fn load(fd: &OwnedFd, pos: u64, len: usize) {
 /// Whether all pages of a range are cached or being loaded. `None` without `cachestat`: before
 /// Linux 6.5, or in a sandbox that denies it.
 fn is_present(fd: &OwnedFd, pos: u64, len: usize) -> Option<bool> {
-    /// The same on every architecture.
-    const SYS_CACHESTAT: libc::c_long = 451;
+    const SYS_CACHESTAT: libc::c_long = OptionalCall::Cachestat.number();
+    if !OptionalCall::Cachestat.is_allowed() {
+        return None;
+    }
+
     let (range, mut pages) = ([pos, len as u64], [0u64; 5]);
     // SAFETY: the arrays have the layouts of `cachestat_range` and `cachestat`.
     let result = unsafe { libc::syscall(SYS_CACHESTAT, fd.as_raw_fd(), &range, &mut pages, 0) };
@@ -202,6 +206,10 @@ fn read_cached(fd: &OwnedFd, pos: u64, into: &mut impl BufMut, len: usize) -> io
     if len == 0 {
         return Ok(true);
     }
+    if !OptionalCall::Preadv2.is_allowed() {
+        return Ok(false);
+    }
+
     let iov = libc::iovec { iov_base: into.chunk_mut()[..len].as_mut_ptr().cast(), iov_len: len };
     // SAFETY: `into` has spare capacity for `len` bytes.
     let n = unsafe { libc::preadv2(fd.as_raw_fd(), &iov, 1, pos as libc::off_t, libc::RWF_NOWAIT) };
@@ -220,6 +228,9 @@ fn read_cached(fd: &OwnedFd, pos: u64, into: &mut impl BufMut, len: usize) -> io
 
 /// `posix_fadvise`; a length of zero means the rest of the file.
 pub(super) fn advise(fd: &OwnedFd, pos: u64, len: u64, advice: i32) {
+    if !OptionalCall::Fadvise.is_allowed() {
+        return;
+    }
     // SAFETY: a plain call on a descriptor that is open. It is a hint, so its result does not
     // matter.
     unsafe { libc::posix_fadvise(fd.as_raw_fd(), pos as libc::off_t, len as libc::off_t, advice) };

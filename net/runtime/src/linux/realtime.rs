@@ -15,6 +15,7 @@
 use std::cell::Cell;
 use std::io;
 
+use crate::seccomp::OptionalCall;
 use crate::shards::{self, StartError};
 
 /// A shard that runs this long without sleeping is busy, and moves to the ordinary class.
@@ -184,6 +185,10 @@ pub(super) fn thread_cpu_ns() -> u64 {
 
 /// Puts this thread into SCHED_FIFO with that priority, or with 0 into the ordinary class.
 pub(super) fn set_class(priority: u8) -> io::Result<()> {
+    if !OptionalCall::SetScheduler.is_allowed() {
+        return Err(io::Error::from_raw_os_error(libc::EPERM));
+    }
+
     // Threads that this one starts are in the ordinary class.
     let class = if priority == 0 { libc::SCHED_OTHER } else { libc::SCHED_FIFO };
     let param = libc::sched_param { sched_priority: i32::from(priority) };

@@ -10,6 +10,8 @@ use std::os::fd::{AsRawFd, FromRawFd, OwnedFd};
 
 use bytes::Bytes;
 
+use crate::seccomp::OptionalCall;
+
 /// The most buffers in one vectored write (the kernel's UIO_MAXIOV).
 pub(super) const BUFFERS_MAX: usize = 1024;
 
@@ -56,12 +58,16 @@ pub(super) fn write_all(
         };
         let (raw, count, at) = (fd.as_raw_fd(), iov.len() as i32, pos as libc::off_t);
         // SAFETY: the vectors point to bytes that `bufs` keeps alive.
-        let written = retry(|| unsafe {
+        let write = || unsafe {
             match flags {
                 0 => libc::pwritev(raw, iov.as_ptr(), count, at),
                 _ => libc::pwritev2(raw, iov.as_ptr(), count, at, flags),
             }
-        });
+        };
+        let written = match flags == 0 || OptionalCall::Pwritev2.is_allowed() {
+            true => retry(write),
+            false => Err(io::Error::from_raw_os_error(libc::EOPNOTSUPP)),
+        };
         match written {
             Ok(0) => return Err(io::ErrorKind::WriteZero.into()),
             Ok(n) => {

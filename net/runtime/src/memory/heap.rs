@@ -6,6 +6,8 @@
 
 use std::ops::Range;
 
+use crate::seccomp::OptionalCall;
+
 /// A block of the heap that holds nothing.
 pub(super) struct FreeBlock(Vec<u8>);
 
@@ -34,6 +36,10 @@ pub(super) struct Pages(Range<usize>);
 impl Pages {
     /// The part from the first page that is not resident, if there is one.
     pub fn missing(self) -> Option<Pages> {
+        if !OptionalCall::Mincore.is_allowed() {
+            return None;
+        }
+
         let mut flags = vec![1; self.0.len() / page_bytes()];
         // SAFETY: `flags` has a byte for each page. The call fails for an unmapped address.
         unsafe { libc::mincore(self.0.start as _, self.0.len(), flags.as_mut_ptr()) };

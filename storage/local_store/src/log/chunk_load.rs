@@ -16,7 +16,7 @@ use super::chunk::Chunk;
 use super::file_names::FileKind;
 use super::hints::Hint;
 use super::partition_log::Log;
-use super::read::{Place, ReadBatches, valid_batches};
+use super::read::{Place, ValidBatches};
 use super::read_cache::{ChunkKey, Load};
 use super::segment_scan::SegmentScan;
 
@@ -58,12 +58,12 @@ impl ChunkLoad {
         let place = self.log.find_segment(self.key.offset).await.ok()?;
         let Filled { scan, allocated_at, allocation_bytes } = self.read(&place).await?;
         let bytes = scan.buffered();
-        let (end, next_offset) =
-            valid_batches(&bytes, bytes.len(), i64::MAX, &place, &scan).await.ok()?;
+        let valid = self.log.valid_batches(&scan, bytes.len(), i64::MAX, &place).await.ok()?;
+        let ValidBatches { end, next_offset, .. } = valid;
         let next = scan.header_ahead(end).await.ok()?.map(|header| header.size);
         let next_bytes = next.filter(|size| (end + size) as u64 <= scan.remaining()).unwrap_or(0);
         self.add_hint(&place, next_offset, scan.position + end as u64, next_bytes)?;
-        let batches = ReadBatches { bytes: bytes.slice(..end), next_offset };
+        let batches = valid.corrected(bytes.slice(..end));
         Some(Chunk::new(batches, next_bytes, allocated_at, allocation_bytes).await)
     }
 

@@ -1,13 +1,14 @@
-//! Finds the first and the last batch of a partition directory that no log has open.
+//! Reads a partition directory that no log has open.
 
-use std::ops::RangeInclusive;
+use std::ops::Range;
 use std::path::Path;
 use std::rc::Rc;
 
+use record::BatchHeader;
 use record::layout::BATCH_OVERHEAD;
-use record::{BatchHeader, BatchView};
 use runtime::fs::{self, File, OpenOptions};
 
+use super::batch_search::BatchSearch;
 use super::corruption::read_small;
 use super::error::LogError;
 use super::file_names::{self, FileKind, segment_path};
@@ -15,113 +16,133 @@ use super::offset_index;
 use super::read::SEARCH_BYTES;
 use super::segment_scan::SegmentScan;
 
-/// A search is given up once the batches that it has rejected add up to this multiple of its bytes.
-const REJECTED_BYTES_FACTOR_MAX: u64 = 4;
+/// One call of [`DirCursor::next`] ends with the batch that reaches this size.
+const STEP_BYTES: u64 = 1 << 20;
 
-/// How a partition directory ends.
-#[derive(Clone, Copy, Debug)]
-pub enum LastBatch {
-    /// Its segments hold nothing but zeros, or are too short for a batch.
-    Empty,
-    /// Its last segment with data may hide batches: it has no valid one to search from, or cannot be
-    /// searched to its end. No offsets prove it redundant.
-    Unreadable,
-    /// The header of its last valid batch, or of a later one within a corrupt batch's value.
-    Found(BatchHeader),
+/// A part of a directory's segments that holds records, or may have.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Stored {
+    /// A valid batch.
+    Batch(BatchHeader),
+    /// Bytes that are neither a valid batch nor all zero.
+    Invalid {
+        /// The offsets between the valid batches and segments around them. After the last one, they
+        /// end with `i64::MAX`.
+        offsets: Range<i64>,
+        /// Their size.
+        bytes: u64,
+    },
 }
 
-impl LastBatch {
-    /// Whether a valid batch shows that the directory reaches `end_offset`.
-    pub fn reaches(self, end_offset: i64) -> bool {
-        matches!(self, LastBatch::Found(last) if last.next_offset() >= end_offset)
+/// A position in the segments of a directory. It keeps no file open.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct DirCursor {
+    /// The segments with a lower base offset are done.
+    base_offset: i64,
+    /// The end of the last valid batch in that segment, and the offset after it.
+    position: u64,
+    next_offset: i64,
+}
+
+impl DirCursor {
+    /// The next parts of `dir`, in order; `None` at its end.
+    ///
+    /// # Errors
+    /// Those bytes cannot be read or searched. The cursor then stays where it was.
+    pub async fn next(&mut self, dir: &Path) -> Result<Option<Vec<Stored>>, LogError> {
+        let bases = segments_in(dir).await?;
+        let mut rest = bases.into_iter().filter(|base| *base >= self.base_offset);
+        let Some(base) = rest.next() else { return Ok(None) };
+        let end_offset = rest.next().unwrap_or(i64::MAX);
+
+        let (start, mut offset) = match base == self.base_offset {
+            true => (self.position, self.next_offset.max(base)),
+            false => (0, base),
+        };
+        let mut between = scan(dir, base, start).await?;
+        let end = start + between.remaining();
+        let mut search = BatchSearch::new(scan(dir, base, start).await?, offset..end_of(base));
+
+        let mut parts = Vec::new();
+        let mut position = start;
+        while position - start < STEP_BYTES {
+            let Some(found) = search.next(&|_| true).await? else {
+                parts.extend(invalid(&mut between, position..end, offset..end_offset).await?);
+                *self = DirCursor { base_offset: base + 1, position: 0, next_offset: 0 };
+                return Ok(Some(parts));
+            };
+
+            let skipped = offset..found.header.base_offset;
+            parts.extend(invalid(&mut between, position..found.position, skipped).await?);
+            parts.push(Stored::Batch(found.header));
+            position = found.position + found.header.size as u64;
+            offset = found.header.next_offset();
+        }
+        *self = DirCursor { base_offset: base, position, next_offset: offset };
+        Ok(Some(parts))
     }
 }
 
-/// How a partition directory begins.
-#[derive(Clone, Copy, Debug)]
-pub struct FirstBatch {
-    /// The first offset that it may hold: corrupt bytes can hide batches before `header`.
-    pub start_offset: i64,
-    /// The first valid batch that begins a segment, or else the directory's last batch.
-    pub header: BatchHeader,
+/// Describes bytes without a valid batch, unless they hold no record: a placeholder is too short for
+/// one, and a power cut leaves zeros.
+async fn invalid(
+    scan: &mut SegmentScan,
+    bytes: Range<u64>,
+    offsets: Range<i64>,
+) -> Result<Option<Stored>, LogError> {
+    if bytes.end - bytes.start < BATCH_OVERHEAD as u64 {
+        return Ok(None);
+    }
+
+    for start in bytes.clone().step_by(SEARCH_BYTES) {
+        scan.seek(start);
+        let read = scan.peek(SEARCH_BYTES.min((bytes.end - start) as usize)).await?;
+        if read.iter().any(|byte| *byte != 0) {
+            return Ok(Some(Stored::Invalid { offsets, bytes: bytes.end - bytes.start }));
+        }
+        runtime::task::yield_if_needed().await;
+    }
+    Ok(None)
 }
 
-/// The beginning of a partition directory that ends with the batch `last`.
-pub async fn first_batch_in(dir: &Path, last: BatchHeader) -> Result<FirstBatch, LogError> {
-    let mut start_offset = last.base_offset;
-    for entry in fs::read_dir(dir).await.map_err(LogError::io("list", dir))? {
-        let Some((base, FileKind::Log)) = file_names::parse(&entry.name) else { continue };
-        match scan(dir, base, 0).await?.next_verified().await {
-            // No checksum covers the base offset, which a power loss may have zeroed.
-            Ok(Some((header, _))) if offsets_of(base).contains(&header.base_offset) => {
-                start_offset = start_offset.min(header.base_offset);
-                return Ok(FirstBatch { start_offset, header });
-            }
-            Ok(None) => {}
-            Err(error) if !error.is_corruption() => return Err(error),
-            Ok(Some(_)) | Err(_) => start_offset = start_offset.min(base),
+/// Whether a directory has bytes that are or may have been a batch.
+pub async fn has_batches_in(dir: &Path) -> Result<bool, LogError> {
+    let mut cursor = DirCursor::default();
+    while let Some(parts) = cursor.next(dir).await? {
+        if !parts.is_empty() {
+            return Ok(true);
         }
     }
-    Ok(FirstBatch { start_offset, header: last })
+    Ok(false)
 }
 
-/// The last valid batch in a partition directory, whatever any checkpoint says.
-pub async fn last_batch_in(dir: &Path) -> Result<LastBatch, LogError> {
-    let listed = match fs::read_dir(dir).await.map_err(LogError::io("list", dir)) {
-        Err(error) if error.is_not_found() => return Ok(LastBatch::Empty),
-        listed => listed?,
-    };
-    for entry in listed.iter().rev() {
-        let Some((base, FileKind::Log)) = file_names::parse(&entry.name) else { continue };
+/// The offset after the last valid batch of a directory, whatever any checkpoint says.
+pub async fn end_offset_in(dir: &Path) -> Result<Option<i64>, LogError> {
+    for base in segments_in(dir).await?.into_iter().rev() {
         for position in search_starts(dir, base).await? {
-            let scan = scan(dir, base, position).await?;
-            match search_last_batch(scan, base, SearchFrom::ValidBatch).await {
-                Ok(Some(batch)) => return Ok(LastBatch::Found(batch)),
-                Ok(None) => {}
-                Err(error) if error.is_corruption() => return Ok(LastBatch::Unreadable),
-                Err(error) => return Err(error),
+            let mut search = BatchSearch::new(scan(dir, base, position).await?, base..end_of(base));
+            let mut end_offset = None;
+            while let Some(found) = search.next_readable(&|_| true).await? {
+                end_offset = Some(found.header.next_offset());
             }
-        }
-        if entry.len >= BATCH_OVERHEAD as u64 && end_of_data(dir, base).await? > 0 {
-            return Ok(LastBatch::Unreadable);
-        }
-    }
-    Ok(LastBatch::Empty)
-}
-
-/// The last valid batch of a directory that is [`LastBatch::Unreadable`], in whichever segment.
-///
-/// # Errors
-/// Corruption if a segment after that batch cannot be searched to its end.
-pub async fn last_valid_batch_in(dir: &Path) -> Result<Option<BatchHeader>, LogError> {
-    for entry in fs::read_dir(dir).await.map_err(LogError::io("list", dir))?.iter().rev() {
-        let Some((base, FileKind::Log)) = file_names::parse(&entry.name) else { continue };
-        let last = search_last_batch(scan(dir, base, 0).await?, base, SearchFrom::Cursor).await?;
-        if last.is_some() {
-            return Ok(last);
+            if end_offset.is_some() {
+                return Ok(end_offset);
+            }
         }
     }
     Ok(None)
 }
 
-/// The position from which a segment reads as zeros, as after a power loss before a sync.
-pub(super) async fn end_of_data(dir: &Path, base: i64) -> Result<u64, LogError> {
-    let mut scan = scan(dir, base, 0).await?;
-    let mut end = scan.remaining();
-    while end > 0 {
-        let start = end.saturating_sub(SEARCH_BYTES as u64);
-        scan.seek(start);
-        let bytes = match scan.peek((end - start) as usize).await {
-            Err(error) if error.is_corruption() => return Ok(end),
-            read => read?,
-        };
-        if let Some(last) = bytes.iter().rposition(|byte| *byte != 0) {
-            return Ok(start + last as u64 + 1);
-        }
-        end = start;
-        runtime::task::yield_if_needed().await;
-    }
-    Ok(0)
+/// The base offsets of a directory's segments, in order.
+pub(super) async fn segments_in(dir: &Path) -> Result<Vec<i64>, LogError> {
+    let listed = fs::read_dir(dir).await.map_err(LogError::io("list", dir))?;
+    let files = listed.iter().filter_map(|entry| file_names::parse(&entry.name));
+    Ok(files.filter(|(_, kind)| *kind == FileKind::Log).map(|(base, _)| base).collect())
+}
+
+/// The end of the offsets that a segment can hold.
+fn end_of(base: i64) -> i64 {
+    base.saturating_add(1 << 32)
 }
 
 /// The header of the last batch of one segment, up to its first corrupt batch.
@@ -143,90 +164,9 @@ pub(super) async fn last_batch_of(dir: &Path, base: i64) -> Result<Option<BatchH
     Ok(None)
 }
 
-/// The offsets that a segment can hold.
-fn offsets_of(base: i64) -> RangeInclusive<i64> {
-    base..=base.saturating_add(u32::MAX.into())
-}
-
 /// The positions from which to look for a segment's last batch, the quicker one first.
 async fn search_starts(dir: &Path, base: i64) -> Result<impl Iterator<Item = u64>, LogError> {
     Ok(last_index_entry(dir, base).await?.map(|(_, position)| position).into_iter().chain([0]))
-}
-
-/// Where a search begins to look for batches behind corrupt bytes.
-#[derive(Clone, Copy, PartialEq)]
-enum SearchFrom {
-    Cursor,
-    /// Until then it trusts the batches' lengths, and ends at a corrupt header.
-    ValidBatch,
-}
-
-/// The last valid batch after the cursor, even behind corrupt bytes: a directory must not pass for
-/// shorter than it is.
-///
-/// # Errors
-/// Corruption if a sector is unreadable, or too many bytes only look like batches.
-async fn search_last_batch(
-    mut scan: SegmentScan,
-    base: i64,
-    from: SearchFrom,
-) -> Result<Option<BatchHeader>, LogError> {
-    let mut allowance = scan.remaining() * REJECTED_BYTES_FACTOR_MAX;
-    // No checksum covers a batch's base offset or its length.
-    let (mut offsets, mut last) = (offsets_of(base), None);
-    while scan.remaining() >= BATCH_OVERHEAD as u64 {
-        let header = BatchHeader::parse_prefix(&scan.peek(BATCH_OVERHEAD).await?).ok();
-        let header = header.filter(|it| it.size as u64 <= scan.remaining());
-        let is_searching = from == SearchFrom::Cursor || last.is_some();
-        match header {
-            Some(it) if offsets.contains(&it.base_offset) && is_valid(&mut scan, &it).await? => {
-                (offsets, last) = (it.next_offset()..=*offsets.end(), header);
-                scan.skip(&it);
-            }
-            Some(it) if !is_searching => scan.skip(&it),
-            None if !is_searching => break,
-            _ => {
-                let rest = allowance.checked_sub(header.map_or(0, |it| it.size as u64));
-                allowance =
-                    rest.ok_or_else(|| scan.corrupt("too many false headers".to_owned()))?;
-                scan.position += 1;
-                skip_to_header(&mut scan, &offsets).await?;
-            }
-        }
-        runtime::task::yield_if_needed().await;
-    }
-    Ok(last)
-}
-
-/// Whether the batch at the cursor has the right checksum. An unreadable sector is an error.
-async fn is_valid(scan: &mut SegmentScan, header: &BatchHeader) -> Result<bool, LogError> {
-    Ok(BatchView::parse(&scan.peek(header.size).await?).is_ok_and(|it| it.verify_crc().is_ok()))
-}
-
-/// Advances to the next bytes that read as the header of a batch at one of these offsets, or else
-/// until no header fits.
-async fn skip_to_header(
-    scan: &mut SegmentScan,
-    offsets: &RangeInclusive<i64>,
-) -> Result<(), LogError> {
-    let is_header = |bytes: &[u8]| {
-        BatchHeader::parse_prefix(bytes).is_ok_and(|it| {
-            let counts = 0..=i64::from(it.last_offset_delta) + 1;
-            offsets.contains(&it.base_offset) && counts.contains(&it.records_count.into())
-        })
-    };
-    while scan.remaining() >= BATCH_OVERHEAD as u64 {
-        scan.peek(BATCH_OVERHEAD).await?;
-        let buffered = scan.buffered();
-        let bytes = &buffered[..buffered.len().min(SEARCH_BYTES)];
-        let found = bytes.windows(BATCH_OVERHEAD).position(is_header);
-        scan.position += found.unwrap_or(bytes.len() - BATCH_OVERHEAD + 1) as u64;
-        if found.is_some() {
-            break;
-        }
-        runtime::task::yield_if_needed().await;
-    }
-    Ok(())
 }
 
 /// The offset and the position in the last entry of a segment's index.

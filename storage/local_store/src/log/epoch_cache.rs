@@ -3,6 +3,8 @@
 //! Owned by the log's shard. The file is read on first use, and written by the next sync. It lists
 //! only epochs of which the log has a batch, because `surplus.rs` takes an entry as proof of one.
 
+use record::BatchHeader;
+
 use super::corruption::read_small;
 use super::error::LogError;
 use super::file_names::LEADER_EPOCH_CHECKPOINT;
@@ -44,6 +46,21 @@ impl Log {
     pub async fn leader_epochs(&self) -> Result<LeaderEpochs, LogError> {
         self.load_epochs().await?;
         Ok(self.inner.borrow().epochs.0.as_ref().map(|it| it.epochs.clone()).unwrap_or_default())
+    }
+
+    /// Lists the epoch of a batch that a repair supplies, if it is the latest one.
+    pub(super) async fn raise_latest_epoch(&self, batch: &BatchHeader) -> Result<(), LogError> {
+        let epoch = batch.partition_leader_epoch;
+        if epoch <= self.state().latest_epoch {
+            return Ok(());
+        }
+
+        self.load_epochs().await?;
+        let mut inner = self.inner.borrow_mut();
+        if inner.epochs.update(|epochs| epochs.assign(epoch, batch.base_offset)) {
+            inner.segments.note_epoch(epoch);
+        }
+        Ok(())
     }
 
     /// Loads the leader epochs, once. Epochs without an offset in the log are dropped.

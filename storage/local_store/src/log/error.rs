@@ -121,7 +121,7 @@ impl LogError {
     }
 }
 
-pub(super) fn is_unreadable_sector(error: &io::Error) -> bool {
+pub(crate) fn is_unreadable_sector(error: &io::Error) -> bool {
     // The simulated disk reports no errno.
     error.raw_os_error() == Some(EIO) || error.kind() == io::ErrorKind::Other
 }

@@ -8,14 +8,14 @@ use std::path::Path;
 
 use runtime::fs::{self, File, OpenOptions};
 
-use super::error::{LogError, is_unreadable_sector};
+use super::error::LogError;
 use super::file_names::{FileKind, PARTITION_METADATA, STRAY_DIR_SUFFIX, segment_path};
 use super::partition_log::Log;
+use super::readable::read_with_zeros;
 use super::removal::path_with_id;
 use super::surplus::finish_stray;
 
-/// An unreadable sector costs the copy this much.
-const COPY_BYTES: usize = 64 << 10;
+const COPY_BYTES: usize = 1 << 20;
 
 /// Durably copies each closed segment that has some of these offsets to a stray of its own. A
 /// repeated call copies nothing again.
@@ -57,11 +57,11 @@ pub async fn keep_segments(log: &Log, offsets: Range<i64>) -> Result<(), LogErro
 /// Copies a file, with zeros in the place of unreadable sectors.
 async fn copy_readable(source: &File, target: &Path) -> io::Result<()> {
     let target = File::open(target, &OpenOptions::REPLACE).await?;
-    for position in (0..source.len().await?).step_by(COPY_BYTES) {
-        match source.read_at(position, COPY_BYTES).await {
-            Err(error) if is_unreadable_sector(&error) => {}
-            read => target.write_all_at(position, read?).await?,
-        }
+    let len = source.len().await?;
+    for position in (0..len).step_by(COPY_BYTES) {
+        let wanted = COPY_BYTES.min((len - position) as usize);
+        let (bytes, _) = read_with_zeros(source, position, wanted).await?;
+        target.write_all_at(position, bytes).await?;
     }
     target.sync_data().await
 }

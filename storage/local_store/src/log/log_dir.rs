@@ -302,6 +302,12 @@ impl LogDir {
     /// new topic of the same name has taken over the directory.
     async fn check_owner(&self) -> Result<(), LogError> {
         match owner_of_dir(&self.path()).await? {
+            DirOwner::Topic(owner)
+                if partition_metadata::is_corrupt_form(&owner, &self.topic_id) =>
+            {
+                tracing::warn!(dir = %self.path().display(), "corrected a corrupt topic id; check this node's disk");
+                self.write_owner_file().await
+            }
             DirOwner::Topic(owner) if owner != self.topic_id => {
                 self.mark_deleted();
                 self.check()

@@ -226,6 +226,11 @@ impl Log {
         self.forget_listing();
     }
 
+    /// Makes the next reads open the files by their names.
+    pub fn close_files(&self) {
+        self.dir.close_files();
+    }
+
     /// Makes the next `prepare` list the directory again. The caller holds `maintenance`.
     pub(super) fn forget_listing(&self) {
         self.dir.close_files();

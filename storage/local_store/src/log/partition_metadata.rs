@@ -89,6 +89,13 @@ pub fn topic_id_from_text(text: &str) -> Option<TopicId> {
     Some(bits.to_be_bytes())
 }
 
+/// Whether a file that names `found` is the corrupt file of `expected`. The file has no checksum, but
+/// two random ids never differ in just one character.
+pub(super) fn is_corrupt_form(found: &TopicId, expected: &TopicId) -> bool {
+    let (found, expected) = (to_file(found), to_file(expected));
+    found.bytes().zip(expected.bytes()).filter(|(a, b)| a != b).count() == 1
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

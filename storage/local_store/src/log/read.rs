@@ -6,12 +6,16 @@
 //!
 //! Every returned batch is verified, because librdkafka does not check CRCs by default. The CRC
 //! does not cover the base offset; a wrong one is detected when the batch overlaps a neighbour or
-//! falls outside its segment.
+//! falls outside its segment. Nor does it cover the leader epoch (`epoch_check.rs`).
+
+use std::ops::Range;
 
 use bytes::Bytes;
 use futures_util::future::LocalBoxFuture;
 use record::{BatchHeader, BatchView, layout};
 
+use super::batch_search::BatchSearch;
+use super::epoch_check::{Neighbours, with_epoch};
 use super::error::LogError;
 use super::file_names::FileKind;
 use super::hints::Hint;
@@ -28,6 +32,9 @@ use super::segments::Segments;
 pub const READ_BYTES_MAX: usize = 16 << 20;
 /// The read size while scanning for the first batch.
 pub(super) const SEARCH_BYTES: usize = 64 << 10;
+
+/// How far a read looks for its batch beyond a corrupt one: twice the default limit of a batch.
+const HIDDEN_BYTES_MAX: u64 = 2 << 20;
 
 /// The parameters of a read.
 #[derive(Clone, Copy, Debug)]
@@ -49,6 +56,24 @@ pub struct ReadBatches {
     pub bytes: Bytes,
     /// The offset for the next read.
     pub next_offset: i64,
+}
+
+/// The batches at a cursor that a read may return.
+#[derive(Clone, Copy)]
+pub(super) struct ValidBatches {
+    /// Their size.
+    pub end: usize,
+    pub next_offset: i64,
+    /// The leader epoch that the only batch should have, if it has another one.
+    first_epoch: Option<i32>,
+}
+
+impl ValidBatches {
+    /// The result of the read, given the stored `bytes` of the batches.
+    pub fn corrected(self, bytes: Bytes) -> ReadBatches {
+        let corrected = self.first_epoch.map(|epoch| with_epoch(&bytes, epoch));
+        ReadBatches { bytes: corrected.unwrap_or(bytes), next_offset: self.next_offset }
+    }
 }
 
 /// The segment that holds an offset, and the position to start scanning from.
@@ -182,7 +207,16 @@ impl Log {
             scan = scan_at(start.position(&self.dir, base, offset).await?);
         }
         let began = scan.position;
-        let (passed, found) = walk_to(&mut scan, place, offset).await?;
+        let (passed, found) = match walk_to(&mut scan, place, offset).await {
+            Err(error) if error.is_corruption() => {
+                let end = scan.position + HIDDEN_BYTES_MAX;
+                let hidden =
+                    Box::pin(self.find_hidden(began..place.limit, end, place, offset)).await?;
+                let (position, header) = hidden.ok_or(error)?;
+                return Ok(Some((scan_at(position), header)));
+            }
+            walked => walked?,
+        };
         if let Some(passed) = passed
             && found.is_none_or(|header| header.base_offset > offset)
         {
@@ -209,22 +243,50 @@ impl Log {
             Start::Exact(_) => wanted.max(layout::BATCH_OVERHEAD),
             _ => wanted.clamp(layout::BATCH_OVERHEAD, SEARCH_BYTES),
         };
-        let Some((mut scan, first)) = self.scan_from(place, offset, read_bytes).await? else {
+        let Some((scan, first)) = self.scan_from(place, offset, read_bytes).await? else {
             return Ok(None);
         };
+
+        let position = scan.position;
+        match self.read_from(scan, &first, place, request).await {
+            // Its header may claim the offsets of the batches after it.
+            Err(error) if error.is_corruption() => {
+                let after = position + 1..place.limit;
+                let end = position + HIDDEN_BYTES_MAX;
+                let hidden = Box::pin(self.find_hidden(after, end, place, offset)).await?;
+                let (position, first) = hidden.ok_or(error)?;
+
+                let scan =
+                    self.dir.scan(place.base_offset, position..place.limit, read_bytes).await?;
+                Box::pin(self.read_from(scan, &first, place, request)).await.map(Some)
+            }
+            read => read.map(Some),
+        }
+    }
+
+    /// Reads from the batch `first`, which is at the cursor.
+    async fn read_from(
+        &self,
+        mut scan: SegmentScan,
+        first: &BatchHeader,
+        place: &Place,
+        request: &ReadRequest,
+    ) -> Result<ReadBatches, LogError> {
+        let offset = request.offset;
         let nothing = ReadBatches { bytes: Bytes::new(), next_offset: offset };
         if first.base_offset >= request.offset_end
             || (first.size > request.bytes_max && !request.min_one_batch)
         {
-            return Ok(Some(nothing));
+            return Ok(nothing);
         }
+
+        let wanted = request.bytes_max.min(READ_BYTES_MAX);
         let wanted = (wanted.max(first.size) as u64).min(scan.remaining()) as usize;
-        let mut bytes = scan.buffered();
-        if bytes.len() < first.size || bytes.len() < wanted / 2 {
-            bytes = scan.peek(wanted).await?;
+        if scan.buffered().len() < first.size.max(wanted / 2) {
+            scan.fill(first.size, wanted).await?;
         }
-        let (end, next_offset) =
-            valid_batches(&bytes, wanted, request.offset_end, place, &scan).await?;
+        let valid = self.valid_batches(&scan, wanted, request.offset_end, place).await?;
+        let ValidBatches { end, next_offset, .. } = valid;
         if next_offset < request.offset_end {
             scan.prefetch(end, wanted);
         }
@@ -236,7 +298,85 @@ impl Log {
             read_from: offset,
         };
         self.inner.borrow_mut().segments.add_hint(hint);
-        Ok(Some(ReadBatches { bytes: scan.keep(end), next_offset }))
+        Ok(valid.corrected(scan.keep(end)))
+    }
+
+    /// Finds the batch that contains `offset` behind corrupt bytes, if it lies in `bytes` and begins
+    /// before `end`. Returns its position.
+    async fn find_hidden(
+        &self,
+        bytes: Range<u64>,
+        end: u64,
+        place: &Place,
+        offset: i64,
+    ) -> Result<Option<(u64, BatchHeader)>, LogError> {
+        let scan = self.dir.scan(place.base_offset, bytes, SEARCH_BYTES).await?;
+        let mut search = BatchSearch::new(scan, place.base_offset..place.end_offset).until(end);
+        let reaches_offset = |it: &BatchHeader| place.holds(it) && it.last_offset() >= offset;
+        let found = search.next_readable(&reaches_offset).await?;
+        let Some(found) = found.filter(|it| it.header.base_offset <= offset) else {
+            return Ok(None);
+        };
+
+        // Only what follows confirms its base offset, and that it is no part of a corrupt batch's value.
+        let found_end = found.position + found.header.size as u64;
+        let next = match found_end == place.limit {
+            true => Some(place.end_offset),
+            false => search.header_at_cursor().await?.map(|it| it.base_offset),
+        };
+        Ok((next == Some(found.header.next_offset())).then_some((found.position, found.header)))
+    }
+
+    /// Finds the whole, valid batches that begin the buffered bytes of `scan`, within the limits.
+    pub(super) async fn valid_batches(
+        &self,
+        scan: &SegmentScan,
+        wanted: usize,
+        offset_end: i64,
+        place: &Place,
+    ) -> Result<ValidBatches, LogError> {
+        let bytes = scan.buffered();
+        let mut valid = ValidBatches { end: 0, next_offset: place.base_offset, first_epoch: None };
+        let mut before_last = valid;
+        let mut previous = None;
+        let mut next = scan.header_ahead(0).await?;
+
+        while let Some(header) = next.filter(|header| place.holds(header)) {
+            if header.base_offset < valid.next_offset {
+                // Either of the two batches may be the corrupt one.
+                return match before_last.end {
+                    0 => Err(out_of_order(scan, &header)),
+                    _ => Ok(before_last),
+                };
+            }
+            let end = valid.end + header.size;
+            if end > wanted.min(bytes.len()) || header.base_offset >= offset_end {
+                break;
+            }
+
+            match BatchView::parse(&bytes[valid.end..]).and_then(|batch| batch.verify_crc()) {
+                Ok(()) => {}
+                Err(_) if valid.end > 0 => break,
+                Err(error) => return Err(scan.corrupt(error.to_string())),
+            }
+
+            next = scan.header_ahead(end).await?;
+            let known = Neighbours { previous: previous.as_ref(), next: next.as_ref() };
+            let epoch = self.corrected_epoch(&header, known).await?;
+            // A batch with a wrong epoch is returned alone, so that only it is copied.
+            if valid.end > 0 && epoch.or(valid.first_epoch).is_some() {
+                break;
+            }
+
+            before_last = valid;
+            valid = ValidBatches { end, next_offset: header.next_offset(), first_epoch: epoch };
+            previous = Some(header);
+            runtime::task::yield_if_needed().await;
+        }
+        match valid.end {
+            0 => Err(scan.corrupt("a batch changed while it was being read".to_owned())),
+            _ => Ok(valid),
+        }
     }
 }
 
@@ -259,44 +399,6 @@ async fn walk_to(
         scan.skip(&header);
     }
     Ok((passed, None))
-}
-
-/// Returns the length of the prefix of `bytes` that consists of whole, valid batches within the
-/// read limits, and the offset after them. `bytes` starts at the cursor.
-pub(super) async fn valid_batches(
-    bytes: &[u8],
-    wanted: usize,
-    offset_end: i64,
-    place: &Place,
-    scan: &SegmentScan,
-) -> Result<(usize, i64), LogError> {
-    let (mut end, mut next_offset) = (0, place.base_offset);
-    let mut before_last = (end, next_offset);
-    while let Some(header) = scan.header_ahead(end).await?.filter(|header| place.holds(header)) {
-        if header.base_offset < next_offset {
-            // Either of the two batches may be the corrupt one.
-            return if before_last.0 > 0 {
-                Ok(before_last)
-            } else {
-                Err(out_of_order(scan, &header))
-            };
-        }
-        if end + header.size > wanted.min(bytes.len()) || header.base_offset >= offset_end {
-            break;
-        }
-        match BatchView::parse(&bytes[end..]).and_then(|batch| batch.verify_crc()) {
-            Ok(()) => {}
-            Err(_) if end > 0 => break,
-            Err(error) => return Err(scan.corrupt(error.to_string())),
-        }
-        before_last = (end, next_offset);
-        (end, next_offset) = (end + header.size, header.next_offset());
-        runtime::task::yield_if_needed().await;
-    }
-    match end {
-        0 => Err(scan.corrupt("a batch changed while it was being read".to_owned())),
-        _ => Ok((end, next_offset)),
-    }
 }
 
 fn out_of_order(scan: &SegmentScan, header: &BatchHeader) -> LogError {

@@ -5,6 +5,8 @@
 //! renamed and the log switches to it. The old directory stays valid for the last checkpoint: the
 //! caller deletes it after the next one. Future directories are garbage after a restart.
 //!
+//! An unreadable block is copied as zeros, so the caller must then keep the old directory.
+//!
 //! The last pass also copies the extents past the log's end, so the WAL's references resolve in both
 //! directories. An earlier pass cannot, because another leader may still replace them.
 
@@ -13,12 +15,14 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
 
+use bytes::Bytes;
 use runtime::Mutant;
-use runtime::fs::{self, File, OpenOptions};
+use runtime::fs::{self, ALIGNMENT, File, OpenOptions};
 
 use super::error::LogError;
 use super::file_names::{self, FileKind, LEADER_EPOCH_CHECKPOINT, PARTITION_METADATA};
 use super::partition_log::Log;
+use super::readable::read_with_zeros;
 use super::removal::{RenameReason, unique_path};
 
 /// The suffix of a directory that a log is being copied to.
@@ -49,6 +53,7 @@ pub struct Relocation {
     /// The log's generation at the last pass.
     generation: u64,
     unsynced_bytes: u64,
+    has_met_bad_sector: bool,
 }
 
 impl Relocation {
@@ -57,8 +62,21 @@ impl Relocation {
         let name = drive.join(log.dir().file_name().unwrap_or_default());
         let future = unique_path(&name, FUTURE_DIR_SUFFIX);
         log.dir.store.create_log_dir(&future).await?;
-        let (files, queue) = (BTreeMap::new(), VecDeque::new());
-        Ok(Relocation { log, future, files, queue, active: None, generation: 0, unsynced_bytes: 0 })
+        Ok(Relocation {
+            log,
+            future,
+            files: BTreeMap::new(),
+            queue: VecDeque::new(),
+            active: None,
+            generation: 0,
+            unsynced_bytes: 0,
+            has_met_bad_sector: false,
+        })
+    }
+
+    /// Whether the copy has zeros for a block of batches that could not be read.
+    pub fn has_met_bad_sector(&self) -> bool {
+        self.has_met_bad_sector
     }
 
     /// Begins a pass, and returns the bytes that it has to copy.
@@ -140,10 +158,7 @@ impl Relocation {
         let (from, to) = (self.log.dir().join(&name), self.future.join(&name));
         let position = copied.unwrap_or(0);
         let wanted = (len - position).min(STEP_BYTES);
-        let read = async {
-            let file = File::open(&from, &OpenOptions::READ).await?;
-            file.read_at(position, wanted as usize).await
-        };
+        let read = self.read(&name, position, wanted as usize);
         let bytes = match read.await.map_err(LogError::io("read", &from)) {
             Err(error) if !error.is_not_found() => return Err(error),
             read => read.ok().filter(|bytes| bytes.len() as u64 == wanted),
@@ -173,6 +188,22 @@ impl Relocation {
             self.queue.pop_front();
         }
         Ok(Some(wanted))
+    }
+
+    async fn read(&mut self, name: &str, position: u64, len: usize) -> io::Result<Bytes> {
+        let file = File::open(self.log.dir().join(name), &OpenOptions::READ).await?;
+        let (bytes, unreadable_bytes) = read_with_zeros(&file, position, len).await?;
+        if unreadable_bytes == 0 {
+            return Ok(bytes);
+        }
+
+        // A drive that reads nothing is failing, and may come back with all records.
+        let is_derived = !name.ends_with(FileKind::Log.suffix()) && name != PARTITION_METADATA;
+        if unreadable_bytes == len && (!is_derived || len > ALIGNMENT) {
+            return file.read_at(position, len).await;
+        }
+        self.has_met_bad_sector |= !is_derived;
+        Ok(bytes)
     }
 
     /// Copies the rest and switches the log to the copy. Returns false, and changes nothing, while

@@ -178,6 +178,8 @@ impl Repair<'_> {
                     break 'segment;
                 }
                 fresh.push(&batch, log.config().index_interval_bytes).await?;
+                // A placeholder at the log's end may have stood for batches of a later epoch.
+                log.raise_latest_epoch(&header).await?;
                 written_to = header.next_offset();
                 while let Some(entry) = aborted.next_if(|entry| entry.last_offset < written_to) {
                     entry.push_to(&mut fresh.indexes.txn_index);

@@ -1,11 +1,12 @@
 //! Finds the first valid batch after corruption, so that a replica can copy the rest of the log.
 //!
-//! The search walks the batch headers, and restarts at each offset index entry because a corrupt
-//! header hides the batches after it. A batch counts only if an ordinary read returns it.
+//! The search covers one interval of the offset index at a time, so that a call ends soon. A batch
+//! counts only if an ordinary read returns it.
 
 use futures_util::future::LocalBoxFuture;
 use record::BatchHeader;
 
+use super::batch_search::{BatchSearch, FoundBatch};
 use super::corruption::read_small;
 use super::error::LogError;
 use super::file_names::FileKind;
@@ -18,7 +19,9 @@ use super::segment_scan::SegmentScan;
 
 /// Index entries that one search tries; the caller searches again from where it ended.
 const INDEX_ENTRIES_MAX: usize = 4096;
-const READ_BYTES: usize = 4096;
+/// If a read reaches none of so many valid batches, it does not reach the later ones either.
+const READS_PER_INTERVAL_MAX: usize = 4;
+const READ_BYTES: usize = 16 << 10;
 
 /// Where reading continues after corruption.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -90,19 +93,19 @@ impl Log {
         let mut start = after.checked_sub(1).map_or(0, |nth| entries[nth].1);
         entries.push((place.end_offset - 1, place.limit));
         for (tried, (last_offset, next_start)) in entries[after..].iter().enumerate() {
-            let mut scan =
-                SegmentScan::new(file.clone(), path.clone(), start, place.limit, READ_BYTES);
-            while scan.position < *next_start
-                && let Some(header) = unless_corrupt(scan.header().await)?
-            {
-                if place.holds(&header)
-                    && header.last_offset() >= offset
-                    && self.first_header(header.last_offset()).await? == Some(header)
+            let scan = SegmentScan::new(file.clone(), path.clone(), start, place.limit, READ_BYTES);
+            let mut search = BatchSearch::new(scan, base..place.end_offset).until(*next_start);
+            let is_wanted = |it: &BatchHeader| place.holds(it) && it.last_offset() >= offset;
+            for _ in 0..READS_PER_INTERVAL_MAX {
+                let found = search.next_readable(&is_wanted).await?;
+                let Some(FoundBatch { header, .. }) = found else { break };
+                let read = self.first_header(header.last_offset()).await?;
+                if read
+                    .is_some_and(|it| (it.base_offset, it.crc) == (header.base_offset, header.crc))
                 {
                     let (first, read_offset) = (header.base_offset, header.last_offset());
                     return Ok(ResumePoint { offset: first.max(offset), read_offset });
                 }
-                scan.skip(&header);
             }
             if tried >= INDEX_ENTRIES_MAX && (offset..place.end_offset).contains(last_offset) {
                 let valid = self.first_header(*last_offset).await?;
@@ -139,13 +142,10 @@ impl Log {
     async fn first_header(&self, offset: i64) -> Result<Option<BatchHeader>, LogError> {
         let request =
             ReadRequest { offset, bytes_max: 1, min_one_batch: true, offset_end: i64::MAX };
-        unless_corrupt(self.read(request).await.map(|read| BatchHeader::parse(&read.bytes).ok()))
-    }
-}
-
-fn unless_corrupt<T>(result: Result<Option<T>, LogError>) -> Result<Option<T>, LogError> {
-    match result {
-        Err(error) if error.is_corruption() => Ok(None),
-        result => result,
+        match self.read(request).await {
+            Ok(read) => Ok(BatchHeader::parse(&read.bytes).ok()),
+            Err(error) if error.is_corruption() => Ok(None),
+            Err(error) => Err(error),
+        }
     }
 }

@@ -1,4 +1,5 @@
-//! Verifies one segment in small steps: checksums, offsets and indexes. Rebuilds invalid indexes.
+//! Verifies one segment in small steps: checksums, offsets, leader epochs and indexes. Rebuilds
+//! invalid indexes, and corrects wrong epochs.
 //!
 //! The caller sets the pace. A scrub holds no lock between steps, so appends, retention and
 //! compaction continue; it ends without a finding if its segment is replaced or deleted. It uses a
@@ -9,11 +10,14 @@ use std::rc::Rc;
 
 use bytes::Bytes;
 use futures_util::future::LocalBoxFuture;
+use record::BatchHeader;
+use record::layout::BATCH_OVERHEAD;
 use runtime::fs::{File, OpenOptions};
 
 use super::aborted::Order;
 use super::active_segment::PendingIndexes;
 use super::corruption::read_small;
+use super::epoch_check::{Neighbours, with_epoch};
 use super::error::LogError;
 use super::file_names::FileKind;
 use super::index_check::IndexCheck;
@@ -37,6 +41,8 @@ pub struct ScrubStep {
     pub is_done: bool,
     /// The batches are valid but the indexes were not, and have been rebuilt.
     pub rebuilt_indexes: bool,
+    /// Batches whose leader epoch was wrong, and has been corrected.
+    pub corrected_epochs: u64,
 }
 
 /// The scrub of one segment, up to the size that it had when the scrub began.
@@ -57,6 +63,7 @@ struct Cursor {
     file: Rc<File>,
     scan: SegmentScan,
     offsets: OffsetCheck,
+    previous: Option<BatchHeader>,
     /// Present for a closed segment that is read from its first batch.
     indexes: Option<IndexCheck>,
     txn_index: TxnIndexCheck,
@@ -124,6 +131,7 @@ impl SegmentScrub<'_> {
                 None => self.open().await?,
             };
             let start = cursor.scan.position;
+            let mut step = ScrubStep::default();
             while cursor.scan.position - start < SCRUB_STEP_BYTES
                 && let Some(header) = cursor.scan.header().await?
             {
@@ -133,14 +141,16 @@ impl SegmentScrub<'_> {
                 } else if let Some((_, batch)) = cursor.scan.next_verified().await? {
                     let checked = cursor.txn_index.accept(&header, &batch);
                     cursor.mismatch = cursor.mismatch.or(checked.err());
+                    let is_corrected = self.correct_epoch(&cursor, &header, &batch).await?;
+                    step.corrected_epochs += u64::from(is_corrected);
                 }
+                cursor.previous = Some(header);
                 if let Some(indexes) = &mut cursor.indexes {
                     indexes.accept(&header);
                 }
                 runtime::task::yield_if_needed().await;
             }
-            let mut step =
-                ScrubStep { bytes: cursor.scan.position - start, ..ScrubStep::default() };
+            step.bytes = cursor.scan.position - start;
             if self.is_closed {
                 // Cold data must not displace what consumers read, and the next pass must read the
                 // disk. The range overlaps the previous one because only whole pages are dropped.
@@ -167,12 +177,37 @@ impl SegmentScrub<'_> {
         })
     }
 
+    /// Overwrites the leader epoch of the batch before the cursor if it is wrong. Returns whether it
+    /// did.
+    async fn correct_epoch(
+        &self,
+        cursor: &Cursor,
+        header: &BatchHeader,
+        batch: &[u8],
+    ) -> Result<bool, LogError> {
+        let next = cursor.scan.header_ahead(0).await?;
+        let known = Neighbours { previous: cursor.previous.as_ref(), next: next.as_ref() };
+        let Some(epoch) = self.log.corrected_epoch(header, known).await? else { return Ok(false) };
+
+        let _permit = self.log.lock().await?;
+        if !self.is_current() {
+            return Ok(false);
+        }
+        let (file, path) = self.log.dir.open_required(self.base_offset, FileKind::Log).await?;
+        let position = cursor.scan.position - header.size as u64;
+        // After a power cut the next pass corrects it again, so this needs no sync.
+        let written =
+            file.write_all_at(position, with_epoch(&batch[..BATCH_OVERHEAD], epoch)).await;
+        written.map_err(LogError::io("write", &path))?;
+        Ok(true)
+    }
+
     async fn open(&self) -> Result<Cursor, LogError> {
         let (log, base) = (self.log, self.base_offset);
         let path = log.dir.file(base, FileKind::Log);
         let file = File::open(&path, &OpenOptions::READ).await;
         let file = file.map_err(LogError::io("open", &path)).map_err(missing_file)?;
-        if self.bytes < record::layout::BATCH_OVERHEAD as u64 {
+        if self.bytes < BATCH_OVERHEAD as u64 {
             let reason = missing_offsets(&self.offsets);
             return Err(LogError::Corrupt { file: path, position: 0, reason });
         }
@@ -198,7 +233,7 @@ impl SegmentScrub<'_> {
             listed => txn_index.list(&listed?),
         }
         let offsets = OffsetCheck::new(base..self.offsets.end);
-        Ok(Cursor { file, scan, offsets, indexes, txn_index, mismatch })
+        Ok(Cursor { file, scan, offsets, previous: None, indexes, txn_index, mismatch })
     }
 
     async fn read(&self, kind: FileKind) -> Result<Bytes, LogError> {

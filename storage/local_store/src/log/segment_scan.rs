@@ -1,4 +1,6 @@
 //! Walks the batches of one segment file, front to back, in bounded reads.
+//!
+//! A read ends before an unreadable block, which is corruption only for the batches that need it.
 
 use std::path::PathBuf;
 use std::rc::Rc;
@@ -8,6 +10,7 @@ use record::{BatchHeader, BatchView, layout};
 use runtime::fs::File;
 
 use super::error::LogError;
+use super::readable::{Readable, read_until_unreadable};
 
 /// A shorter read takes little more time than handing it to another thread.
 const PREFETCH_BYTES_MIN: usize = 64 << 10;
@@ -152,25 +155,36 @@ impl SegmentScan {
 
     /// Exactly `len` bytes at the cursor. Fails if they extend past the limit.
     pub async fn peek(&mut self, len: usize) -> Result<Bytes, LogError> {
+        self.fill(len, len).await?;
         let start = (self.position - self.window_start) as usize;
-        if start + len > self.window.len() {
-            if len as u64 > self.remaining() {
-                return Err(self.corrupt("the file ends within a batch header".to_owned()));
-            }
-            let wanted = (self.read_bytes.max(len) as u64).min(self.remaining()) as usize;
-            let read = self.file.read_at(self.position, wanted).await;
-            self.window = read.map_err(LogError::read(&self.path, self.position))?;
-            self.window_start = self.position;
-            if self.window.len() < len {
-                return Err(LogError::Truncated {
-                    file: self.path.clone(),
-                    expected: self.limit,
-                    found: self.position + self.window.len() as u64,
-                });
-            }
-            return Ok(self.window.slice(..len));
-        }
         Ok(self.window.slice(start..start + len))
+    }
+
+    /// Buffers `len` bytes at the cursor, or fewer if they are unreadable from there on. Fails with
+    /// fewer than `len_min`.
+    pub async fn fill(&mut self, len_min: usize, len: usize) -> Result<(), LogError> {
+        let start = (self.position - self.window_start) as usize;
+        if start + len <= self.window.len() {
+            return Ok(());
+        }
+        if len_min as u64 > self.remaining() {
+            return Err(self.corrupt("the file ends within a batch header".to_owned()));
+        }
+
+        let wanted = (self.read_bytes.max(len) as u64).min(self.remaining()) as usize;
+        let read = read_until_unreadable(&self.file, self.position, wanted).await;
+        let Readable { bytes, error } = read.map_err(LogError::read(&self.path, self.position))?;
+        let end = self.position + bytes.len() as u64;
+        self.set_buffered(bytes);
+
+        match error {
+            _ if self.window.len() >= len_min => Ok(()),
+            Some(error) => Err(LogError::read(&self.path, end)(error)),
+            None => {
+                let file = self.path.clone();
+                Err(LogError::Truncated { file, expected: self.limit, found: end })
+            }
+        }
     }
 
     pub fn corrupt(&self, reason: String) -> LogError {

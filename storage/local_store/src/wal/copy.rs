@@ -34,7 +34,7 @@ impl WalCopy {
     /// Inspects the copy in `dir`. Reads up to two files, and writes nothing.
     pub async fn inspect(dir: &Path) -> Result<WalCopy, WalError> {
         let stream = StreamIdentity::load(dir).await.ok().flatten().map(|it| it.stream);
-        let starts = Starts::load(dir).await.unwrap_or_default();
+        let starts = Starts::load(dir).await;
         let mut copy = WalCopy { stream, starts, ..WalCopy::default() };
         let listed = fs::read_dir(dir).await.map_err(WalError::io("list", dir))?;
         let files = listed.iter().filter(|entry| file_number(&entry.name).is_some());

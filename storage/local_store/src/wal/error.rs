@@ -27,6 +27,13 @@ pub enum WalError {
         later_sequence: u64,
     },
 
+    /// The log reaches the end of a file that was deleted or cut, so frames may be lost.
+    #[error(
+        "WAL {file} is missing or truncated: it has {found} of its {expected} bytes, and the log \
+         breaks off there before frame {sequence}"
+    )]
+    Truncated { file: PathBuf, expected: u64, found: u64, sequence: u64 },
+
     /// A file that replay needs is missing.
     #[error("WAL file {file} is missing: {reason}")]
     MissingFile { file: PathBuf, reason: &'static str },

@@ -15,6 +15,7 @@ use std::rc::Rc;
 
 use runtime::fs::DirectFile;
 
+use super::file_list::FileList;
 use super::file_sizes::FileSizes;
 use super::new_file::{NewFile, Piece};
 use super::options::WalOptions;
@@ -329,6 +330,11 @@ impl FilePool {
 
     pub fn get(&self, number: u64) -> Option<&WalFile> {
         self.open.get(&number)
+    }
+
+    /// The files that exist, and hold frames that are needed or will hold frames.
+    pub(super) fn file_list(&self) -> FileList {
+        FileList(self.open.iter().map(|(number, file)| (*number, file.bytes)).collect())
     }
 
     /// Releases every file before `number`.

@@ -16,6 +16,7 @@ use runtime::recorder::Timer;
 use runtime::sync::Notify;
 use runtime::task;
 
+use super::file_list::FileList;
 use super::file_pool::{Preparation, WalFile, file_path};
 use super::{Wal, WalError, WalPosition};
 
@@ -44,6 +45,8 @@ pub(super) struct FileSupply {
     piece_due: Rc<Notify>,
     /// Notified when a preparation or a piece of zeros ends.
     prepared: Notify,
+    /// The durable list of files; `None` before its first write, and after a failed one.
+    listed: RefCell<Option<FileList>>,
     tasks: RefCell<Vec<task::Task<()>>>,
 }
 
@@ -58,6 +61,7 @@ impl Wal {
     /// Prepares the file that the first frame goes to, and starts the background tasks.
     pub(super) async fn supply_files(self: &Rc<Self>) -> Result<(), WalError> {
         remove_if_present(&self.dir.join(SUBSTITUTE_FILE)).await?;
+        self.update_list().await?;
         if !self.has_room().await {
             self.adopt_new_file().await?;
         }
@@ -255,11 +259,35 @@ impl Wal {
     }
 
     async fn add_to_stream(&self, number: u64, file: WalFile) -> Result<(), WalError> {
+        self.update_list().await?;
         let path = file_path(&self.dir, number);
         fs::rename(&file.path, &path).await.map_err(WalError::io("rename", &file.path))?;
         fs::sync_dir(&self.dir).await.map_err(WalError::io("sync", &self.dir))?;
 
+        let mut list = self.state.borrow().pool.file_list();
+        list.0.insert(number, file.bytes);
+        self.store_list(list).await?;
+
         self.state.borrow_mut().pool.supply(number, WalFile { path, ..file });
+        Ok(())
+    }
+
+    /// Takes the files that the pool has given up off the list, before one is deleted or replaced.
+    /// Released files may stay, because no replay reaches them.
+    async fn update_list(&self) -> Result<(), WalError> {
+        let list = self.state.borrow().pool.file_list();
+        let oldest = list.0.keys().next().copied().unwrap_or(0);
+        let is_true = |listed: &FileList| listed.0.range(oldest..).eq(list.0.iter());
+        if self.supply.listed.borrow().as_ref().is_some_and(is_true) {
+            return Ok(());
+        }
+        self.store_list(list).await
+    }
+
+    async fn store_list(&self, list: FileList) -> Result<(), WalError> {
+        self.supply.listed.take();
+        list.store(&self.dir, self.identity.get()).await?;
+        self.supply.listed.replace(Some(list));
         Ok(())
     }
 
@@ -267,6 +295,11 @@ impl Wal {
         loop {
             let to_delete = self.state.borrow_mut().pool.spares.next_to_delete();
             let Some(file) = to_delete else { return Ok(()) };
+            if let Err(error) = self.update_list().await {
+                self.state.borrow_mut().pool.spares.schedule_deletion(file);
+                return Err(error);
+            }
+
             drop(file.handle);
             fs::remove_file(&file.path).await.map_err(WalError::io("delete", &file.path))?;
         }

@@ -7,8 +7,8 @@
 //! Invariants:
 //! - a frame's sequence is its predecessor's plus one, and its epoch is not lower than its
 //!   predecessor's;
-//! - [`WalReader`] recovers every frame that [`Wal::write_queued`] reported as durable, or returns
-//!   [`WalError::Corrupt`]; other frames may or may not be recovered;
+//! - [`WalReader`] recovers every frame that [`Wal::write_queued`] reported as durable, or fails;
+//!   other frames may or may not be recovered;
 //! - frames covered by [`Wal::stage`] are recovered too, unless the operating system crashed;
 //! - after one failed write nothing is ever written again ([`WalError::Failed`]).
 //!
@@ -17,6 +17,7 @@
 
 mod copy;
 mod error;
+mod file_list;
 mod file_pool;
 mod file_sizes;
 mod file_supply;
@@ -37,6 +38,7 @@ mod write_queue;
 
 pub use copy::WalCopy;
 pub use error::{Found, WalError};
+pub use file_list::FILE_LIST;
 pub use frame::{FRAME_ALIGNMENT, FrameTag, SealedFrame};
 pub use frame_builder::{FrameBuilder, PAYLOAD_BYTES_MAX, release_slab_remainders};
 pub use options::WalOptions;

@@ -10,6 +10,8 @@
 //! covers the rest of the file, the next file (the missing frame may be its first), and the first
 //! frame of every later file (writing to a file always starts there).
 //!
+//! Nor does the log end where a file was deleted or cut, which `file_list.rs` shows.
+//!
 //! A frame that is missing from the WAL files but was staged (`staging.rs`) is read from the
 //! staging file, and written to its position by [`WalReader::make_durable`].
 
@@ -21,6 +23,7 @@ use runtime::Mutant;
 use runtime::fs::{self, AlignedBuf, DirectFile, WriteBackend};
 
 use super::error::Found;
+use super::file_list::FileList;
 use super::file_pool::{file_number, file_path};
 use super::frame::{FrameHeader, HEADER_BYTES};
 use super::staged_frames::StagedFrames;
@@ -45,6 +48,10 @@ pub struct WalReader {
     pub(super) identity: Option<StreamIdentity>,
     /// Number and size of each file in the directory.
     pub(super) files: BTreeMap<u64, u64>,
+    /// The files that the directory should have.
+    listed: FileList,
+    /// Set if the search for the next frame has reached the end of a file that should be longer.
+    truncation: Option<WalError>,
     pub(super) from: WalPosition,
     /// The first position that the next frame can have; the aligned end of the log once `ended`.
     pub(super) next: WalPosition,
@@ -96,6 +103,8 @@ impl WalReader {
             dir: dir.to_path_buf(),
             identity: None,
             files: BTreeMap::new(),
+            listed: FileList::default(),
+            truncation: None,
             from,
             next: from,
             epoch_seen: epoch_min,
@@ -110,12 +119,14 @@ impl WalReader {
             reader.identity = StreamIdentity::load(dir).await?;
             for entry in fs::read_dir(dir).await.map_err(WalError::io("list", dir))? {
                 if let Some(number) = file_number(&entry.name) {
-                    reader.files.insert(number, entry.len);
+                    // A file that was cut may end within a page.
+                    reader.files.insert(number, page_of(entry.len));
                 }
             }
         }
         reader.check_files()?;
         if let Some(identity) = reader.identity {
+            reader.listed = FileList::load(dir, identity).await;
             reader.staged = StagedFrames::load(dir, identity).await?;
         }
         Ok(reader)
@@ -133,7 +144,8 @@ impl WalReader {
 
     /// The next frame, or `None` at the end of the log.
     ///
-    /// Fails with [`WalError::Corrupt`] if a frame that had been durable cannot be read.
+    /// Fails with [`WalError::Corrupt`] if a frame that had been durable cannot be read, and with
+    /// [`WalError::Truncated`] if the place of the next frame is gone.
     pub async fn next(&mut self) -> Result<Option<RecoveredFrame>, WalError> {
         while !self.ended {
             let (position, place) = self.next_in_file().await?;
@@ -181,6 +193,7 @@ impl WalReader {
     fn advance(&mut self, header: FrameHeader, frame: Bytes, is_staged: bool) -> RecoveredFrame {
         self.next = header.end();
         self.epoch_seen = header.epoch;
+        self.truncation = None;
         if self.unsynced.last().is_none_or(|write| write.first_sequence != header.write_first) {
             if !is_staged {
                 // This write began only after the earlier ones had completed.
@@ -287,6 +300,11 @@ impl WalReader {
                 self.corrupt(missing, found, witness)
             });
         }
+        if let Some(truncation) = self.truncation.take()
+            && !Mutant::AbsenceTakenForTheEnd.is_on()
+        {
+            return Err(truncation);
+        }
         self.end();
         Ok(())
     }
@@ -315,6 +333,7 @@ impl WalReader {
         let WalPosition { sequence, file, offset } = position;
         let size = self.files.get(&file).copied().unwrap_or(0);
         if page_of(offset) + FRAME_ALIGNMENT as u64 > size {
+            self.note_end_of_file(position, size);
             return Ok(Place::Nothing(Found::EndOfFile));
         }
         let block = self.read(file, offset, HEADER_BYTES as u64).await?;
@@ -329,6 +348,7 @@ impl WalReader {
             }));
         }
         if header.end().aligned().offset > size {
+            self.note_end_of_file(position, size);
             return Ok(Place::Nothing(Found::Length { bytes: header.frame_bytes() }));
         }
         let frame = self.read(file, offset, header.frame_bytes()).await?;
@@ -338,6 +358,16 @@ impl WalReader {
             return Ok(Place::Nothing(Found::PayloadChecksum { expected, found: computed }));
         }
         Ok(Place::Frame(header, frame))
+    }
+
+    /// Notes that a frame at `position` would not lie within the `found` bytes of its file.
+    fn note_end_of_file(&mut self, position: WalPosition, found: u64) {
+        let expected = self.listed.0.get(&position.file).copied().unwrap_or(0);
+        if found < expected {
+            let file = file_path(&self.dir, position.file);
+            let sequence = position.sequence;
+            self.truncation.get_or_insert(WalError::Truncated { file, expected, found, sequence });
+        }
     }
 
     fn parse_own(&self, block: &[u8], file: u64, offset: u64) -> Result<FrameHeader, Found> {

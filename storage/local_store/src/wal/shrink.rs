@@ -7,6 +7,7 @@
 
 use runtime::fs::{self, File, OpenOptions};
 
+use super::file_list::FileList;
 use super::file_pool::file_path;
 use super::file_supply::{remove_if_present, remove_unfinished_files};
 use super::{WalError, WalPosition, WalReader};
@@ -66,8 +67,9 @@ impl WalReader {
         let end = self.next;
         for number in oversized {
             if number < self.from.file || number > end.file + 1 {
-                remove_if_present(&file_path(&self.dir, number)).await?;
                 self.files.remove(&number);
+                self.list_files().await?;
+                remove_if_present(&file_path(&self.dir, number)).await?;
             } else if number == end.file {
                 self.truncate(number, end.offset + file_bytes).await?;
             } else if number == end.file + 1 {
@@ -90,6 +92,9 @@ impl WalReader {
         if self.files[&number] <= bytes {
             return Ok(());
         }
+        self.files.insert(number, bytes);
+        self.list_files().await?;
+
         let path = file_path(&self.dir, number);
         let truncated = async {
             let file =
@@ -97,8 +102,14 @@ impl WalReader {
             file.set_len(bytes).await?;
             file.sync_data().await
         };
-        truncated.await.map_err(WalError::io("truncate", &path))?;
-        self.files.insert(number, bytes);
-        Ok(())
+        truncated.await.map_err(WalError::io("truncate", &path))
+    }
+
+    /// Lists the files as they are about to be.
+    async fn list_files(&self) -> Result<(), WalError> {
+        let Some(identity) = self.identity else { return Ok(()) };
+        let needed = self.files.range(self.from.file..=self.next.file + 1);
+        let list = FileList(needed.map(|(number, bytes)| (*number, *bytes)).collect());
+        list.store(&self.dir, identity).await
     }
 }

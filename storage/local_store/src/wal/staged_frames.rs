@@ -15,6 +15,7 @@ use super::frame::{FrameHeader, HEADER_BYTES};
 use super::staging::staging_paths;
 use super::stream_identity::StreamIdentity;
 use super::{WalError, WalPosition};
+use crate::log::is_unreadable_sector;
 
 /// Header and unpadded bytes of each staged frame, by sequence.
 #[derive(Default)]
@@ -29,6 +30,8 @@ impl StagedFrames {
         for path in staging_paths(dir) {
             let mut rest = match fs::read(&path).await {
                 Err(error) if error.kind() == ErrorKind::NotFound => continue,
+                // The page cache has lost it, as in a power cut.
+                Err(error) if is_unreadable_sector(&error) => continue,
                 read => read.map_err(WalError::io("read", &path))?,
             };
             while let Some((header, frame)) = split_frame(&mut rest) {

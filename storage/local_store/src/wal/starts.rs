@@ -2,7 +2,7 @@
 //!
 //! Epochs and sequences alone cannot: a copy that is put back from a snapshot and started repeats
 //! both. The list is written before the first frame of an epoch. A release that does not know it
-//! leaves it alone, so an epoch may be missing, and a missing or corrupt list is empty.
+//! leaves it alone, so an epoch may be missing, and a missing, corrupt or unreadable list is empty.
 
 use std::io::ErrorKind;
 use std::path::Path;
@@ -32,18 +32,15 @@ pub(super) struct Starts(pub(super) Vec<Start>);
 
 impl Starts {
     /// Reads the starts of the stream in `dir`.
-    pub async fn load(dir: &Path) -> Result<Starts, WalError> {
+    pub async fn load(dir: &Path) -> Starts {
         let path = dir.join(FILE_NAME);
-        match fs::read(&path).await {
-            Ok(bytes) => Ok(Starts::decode(&bytes).unwrap_or_default()),
-            Err(error) if error.kind() == ErrorKind::NotFound => Ok(Starts::default()),
-            Err(error) => Err(WalError::io("read", &path)(error)),
-        }
+        let bytes = fs::read(&path).await.unwrap_or_default();
+        Starts::decode(&bytes).unwrap_or_default()
     }
 
     /// Durably adds a start. A full disk must not prevent the start, so it is then left out.
     pub(super) async fn record(dir: &Path, epoch: u64, sequence: u64) -> Result<(), WalError> {
-        let mut starts = Starts::load(dir).await?;
+        let mut starts = Starts::load(dir).await;
         starts.0.push(Start { epoch, id: runtime::random::u64(), sequence });
         starts.0.drain(..starts.0.len().saturating_sub(STARTS_MAX));
         let path = dir.join(FILE_NAME);

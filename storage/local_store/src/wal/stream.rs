@@ -39,7 +39,7 @@ enum ShardLoad {
 pub struct Wal {
     pub(super) dir: PathBuf,
     pub(super) options: WalOptions,
-    identity: Cell<StreamIdentity>,
+    pub(super) identity: Cell<StreamIdentity>,
     /// The position of this epoch's first frame, which may not be written yet.
     begin: WalPosition,
     /// A durable checkpoint replays from here.

@@ -50,6 +50,9 @@ fn execute(world: &World, plan: Plan) -> Verdict {
     };
     raft_group::observer::observe(None);
     (0..cluster.nodes.len()).for_each(|index| cluster.check_last_exit(index));
+    if let Some(path) = cluster.nodes.iter().find_map(crate::file_kinds::unknown_file) {
+        cluster.violation(format!("{} is of no kind in file_kinds.rs", path.display()));
+    }
     cluster.marks.borrow_mut().insert("a replica was elected", *elections.borrow());
     cluster.verdict(finished)
 }

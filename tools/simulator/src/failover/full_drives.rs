@@ -176,6 +176,24 @@ fn full_drives_of_a_majority_stop_only_their_own_partitions() {
 }
 
 #[test]
+fn full_drives_with_different_partitions_of_a_group_stop_each_only_when_nearly_exhausted() {
+    with_neighbours(&[0, 1, 2], async |mut it| {
+        // The drive of the other partition.
+        it.drives[2] = DRIVES.into_iter().find(|drive| *drive != it.drives[2]).unwrap();
+        [1, 2].into_iter().for_each(|node| it.leave_free(node, RESERVE_BYTES / 2));
+        sleep(NOTICED).await;
+        assert_eq!(it.send(0, it.full).await, ACCEPTED);
+        assert_eq!(it.send(0, it.other).await, ACCEPTED);
+
+        // The group needs both followers, so neither may be made to run out of space.
+        it.leave_free(1, RESERVE_BYTES / 5);
+        sleep(NOTICED).await;
+        assert_eq!(it.send(0, it.full).await, REJECTED);
+        assert_eq!(it.send(0, it.other).await, ACCEPTED);
+    });
+}
+
+#[test]
 fn a_single_replica_whose_flush_finds_no_space_stays_online_and_can_be_trimmed() {
     with_neighbours(&[0], async |it| {
         assert_eq!(it.send(0, it.full).await, ACCEPTED);

@@ -9,6 +9,7 @@ use protocol::health::{self, Query};
 use runtime::Mutant;
 use runtime::time::{Instant, sleep, timeout};
 use serde_json::{Value, json};
+use std::rc::Rc;
 use std::time::Duration;
 
 const DRIVES: [&str; 3] = ["/data/a", "/data/b", "/data/c"];
@@ -75,25 +76,31 @@ impl Trio {
     }
 }
 
-fn hang_one_of_three_drives(has_wal: bool, is_busy: bool) {
-    on_cluster(1, THREE_DRIVES, async move |trio| {
-        // A file keeps the device that it was opened on.
-        for index in 0..3 {
-            trio.nodes[index].kill();
-            trio.nodes[index].ended().await;
-            trio.give_each_drive_a_device(index);
-            trio.start(index);
-            trio.settle().await;
-        }
-        let (sick, _) = trio.connect_to_leader().await;
+/// Restarts the nodes with a device for each drive. Returns the leader of the partition.
+async fn separate_drives(trio: &Rc<Trio>) -> usize {
+    // A file keeps the device that it was opened on.
+    for index in 0..3 {
+        trio.nodes[index].kill();
+        trio.nodes[index].ended().await;
+        trio.give_each_drive_a_device(index);
+        trio.start(index);
         trio.settle().await;
+    }
+    let (leader, _) = trio.connect_to_leader().await;
+    trio.settle().await;
+    leader
+}
+
+fn hang_a_drive_with_a_wal(is_busy: bool) {
+    on_cluster(1, THREE_DRIVES, async move |trio| {
+        let sick = separate_drives(&trio).await;
         let (other, id) = ((sick + 1) % 3, trio.context(sick).node_id());
         let image = || trio.context(other).metrics.image().unwrap();
         let leads = || image().groups.values().any(|group| group.leader == Some(id));
         assert!(leads());
         let _producers = is_busy.then(|| trio.produce_everywhere());
 
-        let drive = DRIVES.into_iter().find(|it| trio.has_wal(sick, it) == has_wal).unwrap();
+        let drive = DRIVES.into_iter().find(|it| trio.has_wal(sick, it)).unwrap();
         trio.set_disk(sick, |disk| disk.hung = Some(drive));
         let began = Instant::now();
         within(LEAVE_MAX, began, "it gives up leadership", || !leads()).await;
@@ -109,12 +116,67 @@ fn hang_one_of_three_drives(has_wal: bool, is_busy: bool) {
 }
 
 #[test]
-fn one_hung_drive_among_several_loses_its_leaders_and_is_named() {
-    for has_wal in [false, true] {
-        [false, true].into_iter().for_each(|is_busy| hang_one_of_three_drives(has_wal, is_busy));
-    }
-    let scenario = || hang_one_of_three_drives(false, false);
+fn a_hung_drive_with_a_wal_loses_its_leaders_and_is_named() {
+    [false, true].into_iter().for_each(hang_a_drive_with_a_wal);
+    let scenario = || hang_a_drive_with_a_wal(false);
     assert_caught(Mutant::HungDriveKeepsLeaders, "it gives up leadership", scenario);
+}
+
+/// The drive has a replica of the partition, or no replica at all.
+fn hang_a_drive_without_a_wal(has_replica: bool, is_busy: bool) {
+    on_cluster(1, THREE_DRIVES, async move |trio| {
+        let sick = separate_drives(&trio).await;
+        let other = (sick + 1) % 3;
+        let [with_wal, drive] = [true, false]
+            .map(|wanted| DRIVES.into_iter().find(|it| trio.has_wal(sick, it) == wanted).unwrap());
+        trio.request_move(sick, ("t", 0), if has_replica { drive } else { with_wal }).await;
+        trio.wait_for_moves(sick).await;
+        // The old directory is deleted meanwhile.
+        sleep(STEP_TIMEOUT).await;
+        let _producers = is_busy.then(|| trio.produce_everywhere());
+
+        trio.set_disk(sick, |disk| disk.hung = Some(drive));
+        sleep(STEP_TIMEOUT).await;
+        let id = trio.context(sick).node_id();
+        assert!(trio.context(other).metrics.image().unwrap().is_live(id), "the node has withdrawn");
+        let health = trio.health(other).await;
+        assert_eq!(health.drives("failed-disks"), json!([{ "node": sick, "path": drive }]));
+        assert_eq!(health.drives("stalled-disks"), Value::Null);
+
+        // The others need this node for a majority.
+        trio.nodes[other].pause();
+        sleep(LEAVE_MAX).await;
+        if !has_replica {
+            trio.write(("t", 0)).await;
+        }
+        trio.nodes[other].resume();
+
+        trio.set_disk(sick, |disk| disk.hung = None);
+        trio.settle().await;
+        trio.wait_until_healthy().await;
+    });
+}
+
+#[test]
+fn a_hung_drive_without_a_wal_fails_and_its_node_goes_on() {
+    // Records for a replica on the drive would get a flush stuck there.
+    for (has_replica, is_busy) in [(false, false), (false, true), (true, false)] {
+        println!("with a replica on the drive: {has_replica}; with a producer: {is_busy}");
+        hang_a_drive_without_a_wal(has_replica, is_busy);
+    }
+}
+
+#[test]
+fn a_stall_of_all_drives_fails_none() {
+    on_cluster(1, THREE_DRIVES, async |trio| {
+        let sick = separate_drives(&trio).await;
+        let drive = DRIVES.into_iter().find(|it| !trio.has_wal(sick, it)).unwrap();
+        trio.set_disk(sick, |disk| disk.hung = Some(drive));
+        sleep(Duration::from_secs(1)).await;
+        trio.set_disk(sick, |disk| disk.hung = Some("*"));
+        sleep(STEP_TIMEOUT).await;
+        assert!(trio.context(sick).drives.listed().iter().all(|drive| drive.is_online()));
+    });
 }
 
 #[test]

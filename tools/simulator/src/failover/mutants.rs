@@ -6,6 +6,9 @@ use std::panic::UnwindSafe;
 
 /// Each is passed to [`assert_caught`].
 pub const CAUGHT: &[Mutant] = &[
+    Mutant::AbsenceTakenForTheEnd,
+    Mutant::BadSectorFailsWholeRead,
+    Mutant::FlippedEpochServed,
     Mutant::ConditionIgnoresUncommitted,
     Mutant::ExtentBeforeDriveCheckpoint,
     Mutant::HungDriveKeepsLeaders,

@@ -1,14 +1,18 @@
 //! Prepares directories for use, and keeps the manifest on all drives; on shard 0.
 
+use std::io;
 use std::path::Path;
+use std::pin::pin;
 use std::sync::Arc;
 
 use context::drives::{Drive, DriveState, LockError, Manifest, ManifestEntry};
 use context::{DataDirError, Formation, Identity, NodeContext, data_dir, stream_dir};
 use metadata::TopicId;
 use runtime::fs;
+use runtime::time::timeout;
 
 use super::inspection::{is_shortage, probe_write};
+use super::probe::CHECK_INTERVAL;
 use crate::node::{stream_count, takeover};
 
 /// The drives of a node that has several.
@@ -110,10 +114,11 @@ impl DriveSet {
         let (bytes, mut is_stored, mut failure) = (self.manifest.encode(), false, None);
         for drive in self.node.drives.online().iter().chain(joining) {
             let path = Manifest::path(&drive.path);
-            match fs::write_atomic(&path, &bytes).await {
+            match unless_hung(drive, fs::write_atomic(&path, &bytes)).await {
                 Ok(()) => is_stored = true,
                 Err(source) => {
-                    if !is_shortage(&source) {
+                    // The monitor decides about a drive that hangs.
+                    if !is_shortage(&source) && !is_hung(drive) {
                         drive.suspect();
                         is_stored &= joining.is_none_or(|it| !Arc::ptr_eq(it, drive));
                     }
@@ -141,4 +146,19 @@ impl DriveSet {
         }
         Ok(())
     }
+}
+
+fn is_hung(drive: &Drive) -> bool {
+    drive.probe().is_some_and(|probe| probe.is_hung())
+}
+
+/// Gives up a write once its drive hangs, because the caller is the task that takes drives offline.
+async fn unless_hung(drive: &Drive, write: impl Future<Output = io::Result<()>>) -> io::Result<()> {
+    let mut write = pin!(write);
+    while !is_hung(drive) {
+        if let Ok(written) = timeout(CHECK_INTERVAL, write.as_mut()).await {
+            return written;
+        }
+    }
+    Err(io::ErrorKind::TimedOut.into())
 }

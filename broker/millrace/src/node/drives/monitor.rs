@@ -1,5 +1,9 @@
 //! Takes a drive offline when its probe finds a fault, and admits drives that have come back or were
-//! replaced; one task on shard 0. Exactly the online drives have a probe.
+//! replaced; one task on shard 0. Each online drive has a probe.
+//!
+//! A drive that hangs goes offline too, unless it has a copy of a WAL, whose writes cannot be
+//! abandoned. A flush may be stuck on it as well, so its probe goes on counting against the node
+//! (`broker/cluster/src/watchdog.rs`) until every shard has written a checkpoint without it.
 
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
@@ -13,7 +17,8 @@ use context::drives::{Drive, DriveState, ProbeFault};
 use context::{DataDirError, Sharded};
 use futures_util::future::join_all;
 use metadata::TopicId;
-use runtime::task::{self, Class};
+use replica::Partition;
+use runtime::task::{self, Class, Task};
 use runtime::time::{Instant, next_round};
 
 use super::copy_choice::Superseded;
@@ -30,10 +35,19 @@ const STABLE_CHECKS: u32 = 8;
 /// A drive with writes that the node lacks is compared again after this time.
 const COMPARE_AGAIN_AFTER: Duration = Duration::from_secs(30);
 
+/// A drive that went offline because it hangs.
+struct HungDrive {
+    probe: DriveProbe,
+    /// Takes the probe off the drive once the shards have shown that they can go on.
+    _release: Task<()>,
+}
+
 struct Monitor {
     shard: Rc<Shard>,
     set: DriveSet,
     probes: BTreeMap<TopicId, DriveProbe>,
+    /// The offline drives whose probe still hangs. Nothing here touches them.
+    hung: BTreeMap<TopicId, HungDrive>,
     /// For each entry of `log.dirs` that has failed: what was found there, and how often in a row.
     found: Vec<(Candidate, u32)>,
     /// When each drive was last found to have writes that the node lacks.
@@ -52,8 +66,16 @@ pub(in crate::node) async fn start_monitor(shard: &Rc<Shard>, set: DriveSet) -> 
     let found = vec![(Candidate::Blank, 0); shard.node.drives.listed().len()];
     let reporter = FailureReporter::start(shard);
     reporter.report(&set.manifest);
-    let (shard, forked_at) = (shard.clone(), BTreeMap::new());
-    let monitor = Monitor { shard, set, probes, found, forked_at, is_unsaved: false, reporter };
+    let monitor = Monitor {
+        shard: shard.clone(),
+        set,
+        probes,
+        hung: BTreeMap::new(),
+        found,
+        forked_at: BTreeMap::new(),
+        is_unsaved: false,
+        reporter,
+    };
     task::spawn(Class::Latency, monitor.run_loop()).detach();
     Ok(())
 }
@@ -62,7 +84,13 @@ impl Monitor {
     async fn run_loop(mut self) {
         loop {
             let listed = self.shard.node.drives.listed();
+            self.hung.retain(|_, drive| drive.probe.is_hung());
             for (position, drive) in listed.iter().enumerate() {
+                if self.hung.contains_key(&drive.id) {
+                    continue;
+                }
+
+                drive.set_unused(drive.is_emptied() && self.has_no_wal(drive).await);
                 if !drive.is_online() {
                     self.look_for_return(position, drive).await;
                 } else if let Some(cause) = self.fault_of(drive).await {
@@ -83,23 +111,49 @@ impl Monitor {
 
     /// Why an online drive must go offline. Starts the probe of a drive that has none.
     async fn fault_of(&mut self, drive: &Arc<Drive>) -> Option<String> {
-        let probe = match self.probes.entry(drive.id) {
-            Entry::Occupied(probe) => probe.into_mut(),
-            Entry::Vacant(entry) => match DriveProbe::start(&self.shard.node, drive).await {
+        if let Entry::Vacant(entry) = self.probes.entry(drive.id) {
+            match DriveProbe::start(&self.shard.node, drive).await {
                 Ok(probe) => entry.insert(probe),
                 Err(error) => return Some(format!("cannot start its probe's thread: {error}")),
-            },
-        };
+            };
+        }
+
+        let probe = &self.probes[&drive.id];
         match probe.fault() {
+            None if probe.is_hung() && self.can_do_without(drive).await => {
+                Some("it completes no writes".to_owned())
+            }
             Some(ProbeFault::Gone(_)) => Some("it was removed, unmounted or replaced".to_owned()),
             Some(ProbeFault::Error(cause)) => Some(cause),
             None => drive.is_suspected().then(|| "a write or a sync has failed".to_owned()),
         }
     }
 
-    async fn fail(&mut self, drive: &Drive, cause: &str) {
+    async fn has_no_wal(&self, drive: &Drive) -> bool {
+        let id = drive.id;
+        self.all_wal_drives(move |it| it.id != id).await
+    }
+
+    /// Whether no WAL has a copy on `drive`, and the drives that have one work.
+    async fn can_do_without(&self, drive: &Drive) -> bool {
+        let is_prompt = |it: &Drive| it.probe().is_some_and(|probe| probe.is_prompt());
+        self.has_no_wal(drive).await && self.all_wal_drives(is_prompt).await
+    }
+
+    async fn all_wal_drives(&self, holds: impl Fn(&Drive) -> bool + Copy + Send + 'static) -> bool {
+        let check = move |there: Rc<Shard>| async move {
+            there.replicas.disk.wal_drives().iter().all(|drive| holds(drive))
+        };
+        self.shard.all_shards(check).await
+    }
+
+    async fn fail(&mut self, drive: &Arc<Drive>, cause: &str) {
         log_failure(&drive.path, cause);
-        self.probes.remove(&drive.id);
+        if let Some(probe) = self.probes.remove(&drive.id).filter(DriveProbe::is_hung) {
+            let release = release_after_checkpoints(self.shard.clone(), drive.clone());
+            let _release = task::spawn(Class::Latency, release);
+            self.hung.insert(drive.id, HungDrive { probe, _release });
+        }
         self.shard.node.drives.set_state(drive, DriveState::Failed);
         self.detach_wals(drive).await;
         self.set.manifest.update(drive.id, |entry| entry.failures += 1);
@@ -220,4 +274,22 @@ impl Monitor {
         self.is_unsaved |= relocations != self.set.manifest.relocations;
         self.set.manifest.relocations = relocations;
     }
+}
+
+async fn release_after_checkpoints(shard: Rc<Shard>, drive: Arc<Drive>) {
+    let checkpoint = |drive: Arc<Drive>| {
+        move |there: Rc<Shard>| async move {
+            // A checkpoint would sync the replicas that are not offline yet.
+            let replicas = &there.replicas;
+            let is_on_drive = |it: &Rc<Partition>| it.flush_drive().id == drive.id;
+            while !drive.is_online()
+                && (replicas.partitions.owned().iter().any(is_on_drive)
+                    || replicas.checkpointer.checkpoint_now().await.is_err())
+            {
+                next_round(CHECK_INTERVAL).await;
+            }
+        }
+    };
+    join_all(shard.shards().map(|to| shard.on(to, checkpoint(drive.clone())))).await;
+    drive.set_probe(None);
 }

@@ -55,6 +55,10 @@ impl DriveProbe {
     pub fn fault(&self) -> Option<ProbeFault> {
         self.status.fault()
     }
+
+    pub fn is_hung(&self) -> bool {
+        self.status.is_hung()
+    }
 }
 
 impl Drop for DriveProbe {

@@ -2,15 +2,13 @@
 
 use bytes::Bytes;
 use cluster::ClusterShard;
-use local_store::log::{PARTITION_METADATA, UNCOMMITTED_PREFIX, UNCONFIRMED_DIR_SUFFIX};
+use local_store::log::UNCONFIRMED_DIR_SUFFIX;
 use record::BatchBuilder;
+use replica::OnlineLog;
 use replica::fixture::{Bench, TOPIC, on_a_shard};
-use replica::without_records;
-use runtime::fs;
 
 use super::*;
 use crate::Upkeep;
-use crate::strays::sample::compare;
 
 fn batch(base_offset: i64, timestamps: &[i64]) -> Bytes {
     let mut batch = BatchBuilder::new().base_offset(base_offset);
@@ -18,10 +16,6 @@ fn batch(base_offset: i64, timestamps: &[i64]) -> Bytes {
         batch.push(*timestamp, None, Some(b"v"), &[]).unwrap();
     }
     Bytes::copy_from_slice(batch.finish().unwrap())
-}
-
-fn header(batch: &[u8]) -> BatchHeader {
-    BatchHeader::parse(batch).unwrap()
 }
 
 /// Commits one record, and leaves a stray with those that were to follow it.
@@ -40,7 +34,7 @@ async fn stray_after_a_record(bench: &Bench, timestamps: &[i64]) -> PathBuf {
 }
 
 async fn is_resolved(upkeep: &Upkeep, dir: &Path) -> bool {
-    upkeep.stray_counter.unconfirmed.resolve(dir, &mut None).await.unwrap()
+    upkeep.stray_counter.unconfirmed.resolve(dir, &mut Progress::default()).await.unwrap()
 }
 
 async fn strays(bench: &Bench) -> Vec<String> {
@@ -81,6 +75,7 @@ fn a_stray_waits_while_the_replica_has_a_hole_among_its_offsets() {
         for timestamp in [11, 12, 13] {
             bench.write(0, timestamp).await;
         }
+        bench.shard.flusher.flush().await.unwrap();
         let own = bench.shard.partitions.get(PartitionId { topic: TOPIC, index: 0 }).unwrap().dir();
         let placeholder = own.join("00000000000000000002.log");
         fs::write_atomic(&placeholder, &[0]).await.unwrap();
@@ -137,19 +132,16 @@ fn a_stray_waits_while_the_directory_of_the_replica_is_missing() {
 }
 
 #[test]
-fn only_compaction_explains_a_batch_that_is_missing_or_has_fewer_records() {
-    use Finding::{Lost, Redundant};
-    let kept = header(&batch(5, &[1, 2]));
-    let thinned = BatchHeader { records_count: 1, crc: !kept.crc, ..kept };
-    let findings = |found: BatchHeader| [true, false].map(|it| compare(&kept, Some(&found), it));
-    assert_eq!(findings(kept), [Redundant, Redundant]);
-    for compacted in [thinned, header(&without_records(4, 9, 0)), header(&batch(7, &[3]))] {
-        assert_eq!(findings(compacted), [Redundant, Lost]);
-    }
-    for other in [batch(5, &[1, 3]), batch(6, &[2])] {
-        assert_eq!(findings(header(&other)), [Lost, Lost]);
-    }
-    assert_eq!(compare(&thinned, Some(&kept), true), Redundant);
+fn a_stray_stays_for_a_batch_that_differs_between_equal_ones() {
+    on_a_shard(|bench| async move {
+        let upkeep = Upkeep::new(&ClusterShard::new(&bench.shard));
+        let dir = stray_after_a_record(&bench, &[11, 12, 13]).await;
+        for timestamp in [11, 99, 13] {
+            bench.write(0, timestamp).await;
+        }
+        assert!(is_resolved(&upkeep, &dir).await);
+        assert_eq!(strays(&bench).await, ["t-0.0123-stray"]);
+    });
 }
 
 #[test]

@@ -3,7 +3,7 @@
 use super::super::client::Client;
 use super::super::coordinated::Coordinated;
 use super::super::lost_replicas::operator;
-use super::super::partition_view::PartitionView;
+use super::super::partition_view::{LATEST, PartitionView};
 use super::super::plan::Topic;
 use super::super::transactional::{Stopped, TransactionalProducer};
 use super::super::{Cluster, TopicPartition, faults, reassign, single_records, voters};
@@ -362,11 +362,22 @@ async fn place(client: &mut Client, at: &TopicPartition, replicas: &[usize]) {
 
 /// The transactional values that a `read_committed` consumer gets, once no transaction is open.
 async fn read_committed(client: &mut Client, at: &TopicPartition) -> Vec<u64> {
+    // A former leader that has just restarted serves fetches as a follower, and may lag.
+    client.cluster.last_missing.replace(format!("{at:?} has no leader"));
+    let end = loop {
+        let view = PartitionView::from_leader(client, at).await;
+        match view.offset(client, at, LATEST).await {
+            Some(end) => break end,
+            None => sleep(PAUSE).await,
+        }
+    };
+
     let (mut values, mut next) = (Vec::new(), 0);
     loop {
         client.cluster.last_missing.replace(format!("{at:?} is unstable or offline at {next}"));
         let leader = client.leader(at).await;
         let fetched = single_records::fetch(client, leader, -1, at, next).await;
+        let fetched = fetched.filter(|it| it.high_watermark >= end);
         let Some(data) = fetched.filter(|it| it.last_stable_offset == it.high_watermark) else {
             client.forget_leaders();
             sleep(PAUSE).await;
