@@ -16,11 +16,17 @@ const GRACE: Duration = Duration::from_secs(60);
 const UPTIME: Duration = Duration::from_secs(25);
 /// The thinning of the manifests, and a restart.
 const LATENESS_MAX: Duration = Duration::from_secs(60);
+/// A restart, and the probation of the nodes.
+const DATING_TIME_MAX: Duration = Duration::from_secs(25);
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 const TOPICS: [&str; 2] = ["backed-up", "tiered"];
 
 fn parts(site: &Site) -> Vec<String> {
     site.store.state().objects.keys().filter(|key| key.ends_with(".log")).cloned().collect()
+}
+
+fn newest_manifest(site: &Site) -> Option<String> {
+    site.store.state().objects.keys().rfind(|key| key.contains("/manifests/")).cloned()
 }
 
 /// Uploads records of both topics, and deletes them. Returns when the deletion began.
@@ -51,6 +57,10 @@ pub async fn outlive_a_trim(site: &Site) -> Result<(), String> {
     }
     let trimmed_at = upload_and_trim(site).await?;
     let (kept, mut started_at) = (parts(site), Instant::now());
+    // The grace period counts from the first restore point without the records, which a failing
+    // store delays.
+    let last_point = newest_manifest(site);
+    let mut dated_after = Duration::ZERO;
     site.store.state().weather = Weather::Flaky;
     while !parts(site).is_empty() {
         sleep(POLL_INTERVAL).await;
@@ -58,7 +68,13 @@ pub async fn outlive_a_trim(site: &Site) -> Result<(), String> {
         if age < GRACE && left != kept || site.reports("unknown-objects") {
             return Err(format!("{age:?} after a trim, {left:?} of {kept:?} are left or unknown"));
         }
-        if age > GRACE + LATENESS_MAX {
+        if newest_manifest(site) == last_point {
+            dated_after = age;
+        }
+        if dated_after > GRACE + DATING_TIME_MAX {
+            return Err(format!("{age:?} after a trim, a healthy store has no newer manifest"));
+        }
+        if age > dated_after + GRACE + LATENESS_MAX {
             return Err(format!("{age:?} after a trim, the store still has {left:?}"));
         }
         if age > GRACE {
