@@ -7,6 +7,7 @@ mod api_metrics;
 mod buckets;
 mod checked_clock;
 mod connection_rules;
+mod copy_bucket;
 pub mod data_dir;
 mod descriptors;
 mod disk_lag;
@@ -38,6 +39,7 @@ pub use authentication::period;
 pub use buckets::{HistogramBuckets, HistogramCounters};
 pub use checked_clock::CheckedClock;
 pub use connection_rules::connection_rules;
+pub use copy_bucket::CopyBucket;
 pub use data_dir::{
     DataDirError, Formation, Identity, checkpoint_path, private_dir, set_cluster_id, stream_dir,
     voter_marker_path,

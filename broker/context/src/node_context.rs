@@ -10,6 +10,7 @@ use security::QuotaBuckets;
 use server::ConnectionLimits;
 
 use crate::checked_clock::CheckedClock;
+use crate::copy_bucket::CopyBucket;
 use crate::disk_lag::DiskLag;
 use crate::drives::Drives;
 use crate::memory::{HostMemory, MemoryBudget};
@@ -69,6 +70,8 @@ pub struct NodeContext {
     pub connections: Arc<ConnectionLimits>,
     /// The usage of client quotas, counted over all shards.
     pub quota_buckets: QuotaBuckets,
+    /// The replication throttle of the leader side and the follower side, counted over all shards.
+    pub copy_buckets: [CopyBucket; 2],
     /// The state that clients have created, counted over all shards.
     pub pools: Pools,
 }
@@ -88,6 +91,7 @@ impl NodeContext {
             disk_lag: DiskLag::new(shards),
             clock: CheckedClock::default(),
             quota_buckets: QuotaBuckets::default(),
+            copy_buckets: Default::default(),
             pools: Pools::new(&config, &memory, shards),
             memory,
             config,
