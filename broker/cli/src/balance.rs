@@ -1,6 +1,6 @@
 //! Balances replicas and leaders across the nodes, both in total and per topic.
 //!
-//! Pure, like `plan.rs`. Replicas move until no node has two more than another. They are chosen by
+//! Pure, like `plan.rs`. Majorities in one rack are broken up first. Then replicas move until no node has two more than another. They are chosen by
 //! topic, so that a topic does not end up on one node. Topics that are still skewed are then evened
 //! out by swapping with other topics. Leaders are balanced by the same rule among the existing
 //! replicas, which moves no data. No move puts a replica of a pinned topic into a less preferred
@@ -10,6 +10,7 @@ use std::collections::BTreeMap;
 
 use client::{Assigned, Node};
 
+use crate::brokers::Brokers;
 use crate::pins::Pins;
 use crate::plan::{Counts, Step, step};
 
@@ -68,7 +69,7 @@ impl Load {
 
 struct Balance<'a> {
     counts: Counts<'a>,
-    nodes: &'a [Node],
+    nodes: &'a Brokers,
     assigned: &'a [Assigned],
     pins: &'a Pins,
     lists: Vec<Vec<i32>>,
@@ -80,12 +81,12 @@ struct Balance<'a> {
 
 /// Balances replicas, then preferred leaders, until nodes differ by at most one or nothing can be
 /// moved. Partitions without a majority of live replicas are left unchanged.
-pub fn balance(nodes: &[Node], assigned: &[Assigned]) -> Vec<Step> {
+pub fn balance(nodes: &Brokers, assigned: &[Assigned]) -> Vec<Step> {
     balance_pinned(nodes, assigned, &Pins::default())
 }
 
 /// Like [`balance`], for a cluster in which topics may be pinned to racks.
-pub(crate) fn balance_pinned(nodes: &[Node], assigned: &[Assigned], pins: &Pins) -> Vec<Step> {
+pub(crate) fn balance_pinned(nodes: &Brokers, assigned: &[Assigned], pins: &Pins) -> Vec<Step> {
     let mut of_name: BTreeMap<&str, Vec<usize>> = BTreeMap::new();
     for (at, partition) in assigned.iter().enumerate() {
         of_name.entry(&partition.topic).or_default().push(at);
@@ -107,6 +108,13 @@ pub(crate) fn balance_pinned(nodes: &[Node], assigned: &[Assigned], pins: &Pins)
             balance.count(topic, at, 1);
         }
     }
+    for topic in 0..balance.topics.len() {
+        for at in balance.topics[topic].clone() {
+            while let Some(to) = balance.with_one_more_rack(at) {
+                balance.replace(topic, at, to);
+            }
+        }
+    }
     balance.spread(|balance| &balance.replica_load, Balance::move_replica);
     balance.spread(|balance| &balance.leaders, Balance::move_leader);
     let changed = assigned.iter().zip(balance.lists);
@@ -125,6 +133,28 @@ impl Balance<'_> {
         self.count(topic, at, -1);
         self.lists[at] = self.pins.order(&self.assigned[at].topic, self.nodes, to);
         self.count(topic, at, 1);
+    }
+
+    /// The partition's list after one replica has left the rack that holds its majority.
+    fn with_one_more_rack(&self, at: usize) -> Option<Vec<i32>> {
+        let list = &self.lists[at];
+        if !self.counts.has_majority(list) {
+            return None;
+        }
+
+        let load = |id: i32| self.replica_load.total.get(&id).copied().unwrap_or(usize::MAX);
+        let crowded =
+            (0..list.len()).filter(|at| self.nodes.breaks_rule(list[*at], list, list.len()));
+        let place = crowded.max_by_key(|at| (*at > 0, load(list[*at])))?;
+        let mut to = list.clone();
+        let source = to.remove(place);
+
+        let target = self.nodes.choose(&to, &[source], load)?;
+        if self.nodes.breaks_rule(target, &to, list.len()) {
+            return None;
+        }
+        to.insert(place, target);
+        Some(to)
     }
 
     /// Whether the topic's pin prefers the rack of `source` to that of `target`.
@@ -179,7 +209,7 @@ impl Balance<'_> {
         false
     }
 
-    /// Moves a replica of this topic from `source` to `target`, unless that adds a rack conflict.
+    /// Moves a replica of this topic from `source` to `target`, unless that fills a fuller rack.
     fn move_replica(&mut self, topic: usize, source: i32, target: i32) -> bool {
         if self.is_pinned_to(topic, source, target) {
             return false;
@@ -189,7 +219,7 @@ impl Balance<'_> {
             let Some(place) = list.iter().position(|id| *id == source) else { continue };
             let rest: Vec<i32> = list.iter().copied().filter(|id| *id != source).collect();
             let worse =
-                self.counts.shares_rack(target, &rest) && !self.counts.shares_rack(source, &rest);
+                self.nodes.count_beside(target, &rest) > self.nodes.count_beside(source, &rest);
             if rest.contains(&target) || worse || !self.counts.has_majority(list) {
                 continue;
             }
@@ -238,7 +268,7 @@ mod tests {
     }
 
     /// The largest difference between nodes in replicas and in leaders of one topic.
-    fn spread_of(nodes: &[Node], assigned: &[Assigned], topic: &str) -> (usize, usize) {
+    fn spread_of(nodes: &Brokers, assigned: &[Assigned], topic: &str) -> (usize, usize) {
         let of_it = assigned.iter().filter(|partition| partition.topic == topic);
         spread(nodes, &of_it.cloned().collect::<Vec<_>>())
     }

@@ -1,6 +1,7 @@
 //! The commands of `millrace cluster`, and the execution of reassignment plans with a progress bar.
 
 use crate::balance::balance_pinned;
+use crate::brokers::Brokers;
 use crate::cluster_config;
 use crate::command::{Connect, Output};
 use crate::examples::examples;
@@ -152,7 +153,7 @@ pub enum Command {
     /// Balance replicas and leaders across all nodes and their shards
     ///
     /// Run it after adding a node or changing the number of shards. Every topic is spread over the
-    /// nodes, then over the shards of each node. A move between shards copies no data.
+    /// racks and nodes, then over the shards of each node. A move between shards copies no data.
     #[command(after_help = examples!("millrace cluster balance --dry-run"))]
     Balance {
         #[command(flatten)]
@@ -229,7 +230,7 @@ fn balance_cluster(client: &mut Client, options: PlanOptions, output: Output) ->
         bail!("node {node} is in maintenance, so it cannot take its share; disable that first");
     }
     let steps =
-        balance_pinned(&client.live_nodes()?, &client.assignments()?, &Pins::fetch(client)?);
+        balance_pinned(&Brokers::fetch(client)?, &client.assignments()?, &Pins::fetch(client)?);
     if options.dry_run {
         // The shards of the partitions that change nodes are chosen when they move.
         let moved: BTreeSet<_> = steps.iter().map(|step| (&step.topic, step.partition)).collect();
@@ -255,7 +256,7 @@ fn drain(client: &mut Client, node: i32, options: PlanOptions, output: Output) -
     if !is_throttled || moving.iter().any(|it| !it.removing.contains(&node)) {
         ensure_no_reassignments(client)?;
     }
-    let (nodes, mut assigned) = (client.live_nodes()?, client.assignments()?);
+    let (nodes, mut assigned) = (Brokers::fetch(client)?, client.assignments()?);
     let has_any = assigned.iter().any(|partition| partition.replicas.contains(&node));
     if !has_any && !nodes.iter().any(|other| other.id == node) {
         // The node may have been stopped after a killed drain had emptied it.
@@ -308,6 +309,9 @@ pub fn execute(
     options: PlanOptions,
     output: Output,
 ) -> Result<bool> {
+    if let Some(warning) = Brokers::fetch(client)?.rack_warning(steps) {
+        note(&warning);
+    }
     if options.dry_run {
         show(steps, &[], output)?;
         return Ok(false);

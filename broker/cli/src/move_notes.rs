@@ -31,8 +31,8 @@ impl DownNodes {
         let (nodes, are) = if new.len() == 1 { ("node", "is") } else { ("nodes", "are") };
         (!new.is_empty()).then(|| {
             format!(
-                "{nodes} {} {are} down; moves that need a replica there wait for a restart, and \
-                 continue if you interrupt this command",
+                "{nodes} {} {are} down; moves that cannot end without a replica there wait for a restart, \
+                 and continue if you interrupt this command",
                 list(&new)
             )
         })

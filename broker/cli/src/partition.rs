@@ -100,7 +100,7 @@ fn move_replicas(
             }
         }
     }
-    let nodes = client.live_nodes()?;
+    let nodes = crate::Brokers::fetch(client)?;
     // The rack of a dead node is unknown, so ordering could turn a cancellation into a move.
     let to = match requested == assigned.replicas {
         true => requested.clone(),

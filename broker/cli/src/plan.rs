@@ -3,12 +3,13 @@
 //!
 //! Pure functions from the live nodes and current assignments to the replica lists that change. A
 //! plan moves as little as possible, never puts two replicas of a partition on one node, and
-//! prefers racks that have none. The first replica in a list is the preferred leader. A node's load
+//! follows the rule of racks (`brokers.rs`). The first replica in a list is the preferred leader. A node's load
 //! is its replica count and ties go to the smaller id, so plans are deterministic.
 
-use client::{Assigned, Node};
+use client::Assigned;
 use std::collections::BTreeMap;
 
+use crate::brokers::Brokers;
 use crate::majority::InMaintenance;
 use crate::pins::Pins;
 
@@ -35,15 +36,15 @@ impl Step {
 
 /// Replica and preferred leader counts per node, updated as the plan is built.
 pub(crate) struct Counts<'a> {
-    racks: BTreeMap<i32, Option<&'a str>>,
+    nodes: &'a Brokers,
     replicas: BTreeMap<i32, usize>,
     leaders: BTreeMap<i32, usize>,
 }
 
 impl<'a> Counts<'a> {
-    pub(crate) fn new(nodes: &'a [Node], assigned: &[Assigned]) -> Counts<'a> {
+    pub(crate) fn new(nodes: &'a Brokers, assigned: &[Assigned]) -> Counts<'a> {
         let mut counts = Counts {
-            racks: nodes.iter().map(|node| (node.id, node.rack.as_deref())).collect(),
+            nodes,
             replicas: nodes.iter().map(|node| (node.id, 0)).collect(),
             leaders: nodes.iter().map(|node| (node.id, 0)).collect(),
         };
@@ -65,11 +66,6 @@ impl<'a> Counts<'a> {
         self.count(new, true);
     }
 
-    pub(crate) fn shares_rack(&self, node: i32, list: &[i32]) -> bool {
-        let rack = self.racks.get(&node).copied().flatten();
-        rack.is_some() && list.iter().any(|n| self.racks.get(n).copied().flatten() == rack)
-    }
-
     /// The best node for a replica in addition to those in `list`, excluding `but`.
     fn best(&self, list: &[i32], but: Option<i32>) -> Option<i32> {
         self.best_by(list, but.as_slice(), |_| 0)
@@ -77,14 +73,12 @@ impl<'a> Counts<'a> {
 
     /// Like [`Counts::best`], where a lower `rank` counts for more than the load.
     fn best_by(&self, list: &[i32], but: &[i32], rank: impl Fn(i32) -> usize) -> Option<i32> {
-        let able = self.racks.keys().filter(|id| !list.contains(id) && !but.contains(id));
-        let key = |id: &i32| (self.shares_rack(*id, list), rank(*id), self.replicas[id], *id);
-        able.copied().min_by_key(key)
+        self.nodes.choose(list, but, |id| (rank(id), self.replicas[&id], id))
     }
 
     /// Whether a majority of these nodes is alive.
     pub(crate) fn has_majority(&self, list: &[i32]) -> bool {
-        controller::has_majority(list, |id| self.racks.contains_key(&id))
+        controller::has_majority(list, |id| self.nodes.is_live(id))
     }
 
     /// Moves the node with the fewest preferred leaderships to the front of the list.
@@ -107,7 +101,7 @@ fn check_majority(counts: &Counts<'_>, partition: &Assigned) -> Result<(), NoPla
     if counts.has_majority(&partition.replicas) {
         return Ok(());
     }
-    let is_dead = |id: &&i32| !counts.racks.contains_key(*id);
+    let is_dead = |id: &&i32| !counts.nodes.is_live(**id);
     let dead: Vec<i32> = partition.replicas.iter().filter(is_dead).copied().collect();
     let (replica_count, nodes) =
         (partition.replicas.len(), if dead.len() == 1 { "node" } else { "nodes" });
@@ -123,13 +117,13 @@ fn check_majority(counts: &Counts<'_>, partition: &Assigned) -> Result<(), NoPla
 }
 
 /// Plans to move all replicas off a node.
-pub fn drain(nodes: &[Node], assigned: &[Assigned], node: i32) -> Result<Vec<Step>, NoPlan> {
+pub fn drain(nodes: &Brokers, assigned: &[Assigned], node: i32) -> Result<Vec<Step>, NoPlan> {
     drain_to(nodes, assigned, node, None, &Pins::default(), &InMaintenance::default())
 }
 
 /// Like [`drain`]. A `successor` takes the node's place in every list that does not have it yet.
 pub(crate) fn drain_to(
-    nodes: &[Node],
+    nodes: &Brokers,
     assigned: &[Assigned],
     node: i32,
     successor: Option<i32>,
@@ -143,7 +137,7 @@ pub(crate) fn drain_to(
         check_majority(&counts, partition)?;
         let rest: Vec<i32> = partition.replicas.iter().copied().filter(|id| *id != node).collect();
         let successor = successor.filter(|id| !rest.contains(id));
-        if let Some(id) = successor.filter(|id| !counts.racks.contains_key(id)) {
+        if let Some(id) = successor.filter(|id| !nodes.is_live(*id)) {
             return Err(NoPlan(format!(
                 "node {id} cannot take the replicas of node {node}: it is not a running broker"
             )));
@@ -183,12 +177,13 @@ pub(crate) fn drain_to(
 }
 
 /// Plans to give one partition exactly these replicas.
-pub(crate) fn move_to(nodes: &[Node], partition: &Assigned, to: Vec<i32>) -> Result<Step, NoPlan> {
+pub(crate) fn move_to(nodes: &Brokers, partition: &Assigned, to: Vec<i32>) -> Result<Step, NoPlan> {
     let counts = Counts::new(nodes, &[]);
     // The present replicas need no copy and no majority: that cancels a reassignment.
     if to != partition.replicas {
         check_majority(&counts, partition)?;
-        if let Some(id) = to.iter().find(|id| !counts.racks.contains_key(id)) {
+        let mut added = to.iter().filter(|id| !partition.replicas.contains(id));
+        if let Some(id) = added.find(|id| !nodes.is_live(**id)) {
             return Err(NoPlan(format!(
                 "node {id} is not a running broker; `millrace cluster nodes` lists them"
             )));
@@ -202,7 +197,7 @@ pub(crate) fn move_to(nodes: &[Node], partition: &Assigned, to: Vec<i32>) -> Res
 
 /// Plans to give every partition of a topic this replication factor.
 pub(crate) fn replicate(
-    nodes: &[Node],
+    nodes: &Brokers,
     assigned: &[Assigned],
     topic: &str,
     replica_count: usize,
@@ -225,12 +220,11 @@ pub(crate) fn replicate(
                 to.remove(at);
                 continue;
             }
-            // Keep the preferred leader, and drop the most loaded of the other replicas.
-            let load = |at: &usize| (counts.replicas.get(&to[*at]).copied(), *at);
-            match (1..to.len()).max_by_key(load) {
-                Some(at) => drop(to.remove(at)),
-                None => break,
-            }
+            // Of the fullest rack, drop the most loaded replica, and the preferred leader last.
+            let load = |at: &usize| counts.replicas.get(&to[*at]).copied();
+            let key = |at: &usize| (nodes.count_beside(to[*at], &to), *at > 0, load(at), *at);
+            let Some(at) = (0..to.len()).max_by_key(key) else { break };
+            to.remove(at);
         }
         while to.len() < replica_count {
             let rank = |id| usize::from(maintenance.0.contains(&id));
@@ -254,13 +248,22 @@ pub(crate) mod tests {
     use crate::balance::balance;
     use std::collections::BTreeSet;
 
-    pub(crate) fn nodes(racks: &[&str]) -> Vec<Node> {
-        let node = |(id, rack): (i32, &&str)| Node {
+    pub(crate) fn nodes(racks: &[&str]) -> Brokers {
+        let node = |(id, rack): (i32, &&str)| client::Node {
             id,
             address: String::new(),
             rack: (!rack.is_empty()).then(|| (*rack).to_owned()),
         };
-        (1..).zip(racks).map(node).collect()
+        let live = Vec::from_iter((1..).zip(racks).map(node));
+        let racks =
+            live.iter().map(|it| (metadata::NodeId(it.id), it.rack.clone().map(Into::into)));
+        Brokers { racks: racks.collect(), live }
+    }
+
+    fn without(nodes: &Brokers, away: i32) -> Brokers {
+        let mut nodes = nodes.clone();
+        nodes.live.retain(|node| node.id != away);
+        nodes
     }
 
     fn topic(lists: &[&[i32]]) -> Vec<Assigned> {
@@ -288,7 +291,7 @@ pub(crate) mod tests {
         after
     }
 
-    pub(crate) fn spread(nodes: &[Node], assigned: &[Assigned]) -> (usize, usize) {
+    pub(crate) fn spread(nodes: &Brokers, assigned: &[Assigned]) -> (usize, usize) {
         let counts = Counts::new(nodes, assigned);
         let range = |of: &BTreeMap<i32, usize>| {
             let all = || nodes.iter().map(|node| of[&node.id]);
@@ -305,7 +308,7 @@ pub(crate) mod tests {
         assert_eq!(steps.len(), 4);
         let after = after(&assigned, &steps);
         assert!(after.iter().all(|p| !p.replicas.contains(&1) && p.replicas.len() == 2));
-        assert!(spread(&nodes[1..], &after).0 <= 1, "{after:?}");
+        assert!(spread(&without(&nodes, 1), &after).0 <= 1, "{after:?}");
         assert_eq!(drain(&nodes, &after, 1), Ok(Vec::new()), "nothing is left to do");
     }
 
@@ -340,7 +343,8 @@ pub(crate) mod tests {
         let steps = drain_to(&nodes, &assigned, 2, None, &pins, &maintenance).expect("node 5");
         assert_eq!(steps[0].to, [1, 5, 3]);
         let NoPlan(sentence) =
-            drain_to(&nodes[..4], &assigned, 2, None, &pins, &maintenance).expect_err("node 4");
+            drain_to(&without(&nodes, 5), &assigned, 2, None, &pins, &maintenance)
+                .expect_err("node 4");
         assert!(sentence.contains("in maintenance (3,4)"), "{sentence}");
     }
 
@@ -353,8 +357,8 @@ pub(crate) mod tests {
 
     #[test]
     fn a_dead_node_is_drained_too() {
-        let alive: Vec<Node> = nodes(&["", "", ""]).into_iter().filter(|n| n.id != 2).collect();
-        let four: Vec<Node> = nodes(&["", "", "", ""]).into_iter().filter(|n| n.id != 2).collect();
+        let alive = without(&nodes(&["", "", ""]), 2);
+        let four = without(&nodes(&["", "", "", ""]), 2);
         let steps = drain(&four, &topic(&[&[2, 1, 3], &[3, 1]]), 2).expect("there is room");
         assert_eq!(steps.len(), 1);
         assert_eq!(steps[0].to.iter().collect::<BTreeSet<_>>(), BTreeSet::from([&1, &3, &4]));

@@ -13,6 +13,7 @@ use anyhow::{Result, bail};
 use client::{Client, ErrorCode, Registered, Voter};
 use serde_json::json;
 
+use crate::brokers::Brokers;
 use crate::cluster::{POLL_INTERVAL, PlanOptions, execute, sentence};
 use crate::command::{Connect, Output};
 use crate::health_report::{fetch_health, use_current_node};
@@ -128,7 +129,7 @@ impl Removal {
 
     /// The moves that would drain the node now.
     pub fn plan(&self, client: &mut Client) -> Result<Vec<Step>> {
-        let (nodes, mut assigned) = (client.live_nodes()?, client.assignments()?);
+        let (nodes, mut assigned) = (Brokers::fetch(client)?, client.assignments()?);
         // A reassignment in progress lists its old and its new replicas.
         for moving in client.reassignments()? {
             let key = (&moving.topic, moving.partition);

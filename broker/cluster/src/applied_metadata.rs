@@ -211,11 +211,6 @@ impl AppliedMetadata {
         self.one_at_a_time.acquire(1).await
     }
 
-    /// Whether a metadata change is in progress.
-    pub(crate) fn is_locked(&self) -> bool {
-        self.one_at_a_time.available() == 0
-    }
-
     /// Changes parts of the image that are not in the log.
     pub fn annotate(&self, change: impl FnOnce(&mut Image) -> bool) -> bool {
         let mut image = (*self.latest()).clone();

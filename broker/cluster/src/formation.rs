@@ -23,7 +23,7 @@ use metadata::{
     FormatVersion, Image, METADATA_GROUP, METADATA_SHARD, MetadataRecord, NodeId, node_of,
     replica_of,
 };
-use raft_group::{ConfChange, MemberChange, Membership, ProposeError, RaftIndex};
+use raft_group::{GroupStatus, MemberChange, Membership, ProposeError, RaftIndex};
 use replica::{GroupHost, Raft};
 use rpc::{CallFailure, NodeAddress};
 use runtime::time::{Instant, sleep};
@@ -32,7 +32,8 @@ use crate::discovery::{ClusterView, FindLeader, JoinRequest, MetadataLog, metada
 use crate::founding::{self, Beginning};
 use crate::messages::{ID_IN_USE, JOIN_REJECTED, NOT_CONTROLLER};
 use crate::metadata_writer::MetadataWriter;
-use crate::peers::{Extended, Peers, address_of};
+use crate::metadata_writer::members::MemberChangeError;
+use crate::peers::{Extended, Peers, Sighting};
 use crate::registration::{Registration, StartError};
 
 /// Delay before cluster formation is retried because another entry was appended first.
@@ -137,29 +138,26 @@ impl ClusterFormation {
         Ok(of(formed))
     }
 
-    /// The addresses and directory ids of the nodes, according to the local metadata log; on the
-    /// metadata shard, before the metadata group starts. A voter that lost its directory has
-    /// forgotten its vote and its acknowledged entries, so it must be rejected from its first
-    /// message on. Entries count whether or not they are known to be committed.
-    pub(crate) fn nodes_in_log(&self) -> BTreeMap<NodeId, NodeAddress> {
+    /// Tells the peers which nodes the local metadata log has; before the metadata group starts. A
+    /// voter that lost its directory has forgotten its vote and its acknowledged entries, so it must
+    /// be rejected from its first message on. Entries count whether or not they are known to be
+    /// committed.
+    pub(crate) fn learn_nodes_in_log(&self) {
         if self.shard.id != METADATA_SHARD {
-            return BTreeMap::new(); // Other shards host nothing until they have an image.
+            return; // Other shards host nothing until they have an image.
         }
-        let writer = &self.writer;
-        let image = writer.latest();
-        let mut nodes: BTreeMap<NodeId, NodeAddress> = BTreeMap::new();
-        for (id, node) in &image.nodes {
-            nodes.extend(node.peering.as_ref().map(|peering| (*id, address_of(peering))));
-        }
-        for record in self.group_host.recovered_metadata(writer.applied_index()) {
+
+        self.peers.learn_nodes_of(&self.writer.latest());
+        for (index, record) in self.group_host.recovered_metadata(self.writer.applied_index()) {
             match record {
                 MetadataRecord::RegisterBroker(broker)
                 | MetadataRecord::RegisterController(broker) => {
-                    let ((host, port), directory) = (broker.peer, Some(broker.directory.0));
-                    nodes.insert(broker.node, NodeAddress { host, port, directory });
+                    let (host, port) = broker.peer;
+                    let address = NodeAddress { host, port, directory: Some(broker.directory.0) };
+                    self.peers.learn(broker.node, Sighting { index, address: Some(address) });
                 }
                 MetadataRecord::RemoveNode { node } | MetadataRecord::ExpelNode { node } => {
-                    nodes.remove(&node);
+                    self.peers.learn(node, Sighting { index, address: None });
                 }
                 MetadataRecord::RegisterNode { .. }
                 | MetadataRecord::CreateRaftGroup { .. }
@@ -190,7 +188,6 @@ impl ClusterFormation {
                 | MetadataRecord::Remote(_) => {}
             }
         }
-        nodes
     }
 
     fn metadata_log(&self) -> MetadataLog {
@@ -261,30 +258,34 @@ impl ClusterFormation {
         if self.admit(&request)? == JoinStep::Accept {
             return Ok(());
         }
-        let _lock = self.writer.applied().lock().await;
+
+        // The metadata and the membership may change during the wait for the lock.
         let replica = replica_of(request.0.node);
-        let propose = |change| {
-            self.raft.propose_conf_change(METADATA_GROUP, &ConfChange { changes: vec![change] })
+        let mut step = Ok(JoinStep::Accept);
+        let decide = |_: &GroupStatus| {
+            step = self.admit(&request);
+            match step.as_ref().ok()? {
+                JoinStep::Accept => None,
+                JoinStep::RemoveLearner => Some(MemberChange::Remove(replica)),
+                JoinStep::AddLearner => Some(MemberChange::AddLearner(replica)),
+            }
         };
-        // The metadata and the membership may have changed during the wait.
-        match self.admit(&request)? {
-            JoinStep::Accept => Ok(()),
-            JoinStep::RemoveLearner => {
-                let _ = propose(MemberChange::Remove(replica));
+        let proposed = self.writer.change_members(decide).await;
+
+        match (step?, proposed) {
+            (JoinStep::RemoveLearner, _) => {
                 let reason = "removing the learner of this node's previous directory";
                 Err(CallFailure::new(NOT_CONTROLLER, reason))
             }
-            JoinStep::AddLearner => match propose(MemberChange::AddLearner(replica)) {
-                Ok(_) => Ok(()),
-                Err(ProposeError::TooManyMembers { count, .. }) => {
-                    let reason = format!(
-                        "the cluster has {count} nodes, which is the maximum; remove one with \
-                         `millrace cluster remove`, then start this one again"
-                    );
-                    Err(CallFailure::new(JOIN_REJECTED, reason))
-                }
-                Err(error) => Err(CallFailure::new(NOT_CONTROLLER, error.to_string())),
-            },
+            (_, Ok(_)) => Ok(()),
+            (_, Err(MemberChangeError::Rejected(ProposeError::TooManyMembers { count, .. }))) => {
+                let reason = format!(
+                    "the cluster has {count} nodes, which is the maximum; remove one with \
+                     `millrace cluster remove`, then start this one again"
+                );
+                Err(CallFailure::new(JOIN_REJECTED, reason))
+            }
+            (_, Err(error)) => Err(CallFailure::new(NOT_CONTROLLER, error.to_string())),
         }
     }
 

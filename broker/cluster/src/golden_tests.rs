@@ -108,7 +108,7 @@ fn messages_and_calls_keep_their_numbers() {
     assert_eq!(
         (0..=u16::MAX).filter_map(method).collect::<Vec<_>>().join(" "),
         "1=FindLeader 2=Join 3=BeginChange 4=CommitChange 5=MetadataSnapshot 6=DescribeGroup \
-         7=ReadBatches 8=LogStart 9=ResumePoint 10=Paged 11=Excluded \
+         7=ReadBatches 8=LogStart 9=ResumePoint 10=Paged 11=Excluded 12=LookUpMember \
          20=ReassignmentProgress \
          21=SealPartitions 22=CompleteCopies 23=DescribePartition \
          24=SurveyReplicas 25=SalvageReplicas 26=SettleTransactions 27=SurveyStore \
@@ -116,7 +116,7 @@ fn messages_and_calls_keep_their_numbers() {
          33=SurveyMetadata 34=SalvageMetadata 35=GiveUp 36=RebuildQuorum \
          44=SpaceReport 45=DiskReport 46=DiskLag \
          50=OfflineReplicas 51=CheckpointedEnds 53=LostRanges 54=SurveyRun 55=FirstInStrays \
-         90=FormatSupport 100=VerifyPartitions 101=WriteMarkers 102=WriteMarkersFrom \
+         56=OfflineOnShard 90=FormatSupport 100=VerifyPartitions 101=WriteMarkers 102=WriteMarkersFrom \
          103=ListOpenTransactions 104=TraceMarkers 105=SurveyCoordinators 106=ReadHistories \
          107=AppendMarkers 108=RetireTransactionalIds \
          120=ShareCoordinator 121=ShareHasMembers 122=ShareHighWatermark 123=ShareAppend \

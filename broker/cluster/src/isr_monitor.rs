@@ -6,7 +6,7 @@
 //! waiting for.
 
 use std::cell::RefCell;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::rc::Rc;
 
 use context::snapshot::FollowerLag;
@@ -15,33 +15,17 @@ use metadata::{
     Image, LeaderAnnouncement, NodeId, RaftGroupId, RaftGroupView, node_of, replica_of,
 };
 use raft_group::{GroupLag, RaftIndex, ReplicaId};
-use replica::{LeaderTracker, Raft};
+use replica::{LeaderTracker, Raft, ReplicaShard};
 use rpc::PeerId;
 use runtime::time::next_round;
 
 use crate::isr::{CHECK_INTERVAL, Departure, Isr, IsrChange, LagBounds};
 use crate::leader_announcer::LeaderAnnouncer;
 use crate::peers::Peers;
+use crate::reconnection::Reconnections;
 
 /// The entry with which the first leader of a group begins: up to here a follower lacks no data.
 const FIRST_ENTRY: RaftIndex = RaftIndex(2);
-
-/// The ISRs of the groups that one shard leads.
-#[derive(Default)]
-struct IsrMonitor {
-    groups: BTreeMap<RaftGroupId, Isr>,
-    /// Peer shards whose connection failed and has not been seen working since.
-    disconnected: BTreeSet<PeerId>,
-}
-
-impl IsrMonitor {
-    fn forget_reconnected(&mut self, peers: &Peers) {
-        let Some(peers) = peers.connections() else { return };
-        self.disconnected.retain(|peer| {
-            peers.node_state(peer.node).is_some_and(|node| !node.connected.contains(&peer.shard))
-        });
-    }
-}
 
 /// Maintains the ISRs of the groups that this shard leads.
 pub(crate) struct IsrTracker {
@@ -51,18 +35,17 @@ pub(crate) struct IsrTracker {
     peers: Rc<Peers>,
     leadership: Rc<LeaderTracker>,
     announcer: Rc<LeaderAnnouncer>,
-    monitor: RefCell<IsrMonitor>,
+    reconnections: Rc<Reconnections>,
+    groups: RefCell<BTreeMap<RaftGroupId, Isr>>,
 }
 
 impl IsrTracker {
     pub fn new(
-        shard: &ShardContext,
-        images: &Images,
-        raft: &Rc<Raft>,
+        replicas: &ReplicaShard,
         peers: &Rc<Peers>,
-        leadership: &Rc<LeaderTracker>,
         announcer: &Rc<LeaderAnnouncer>,
     ) -> Rc<IsrTracker> {
+        let ReplicaShard { shard, images, raft, leadership, .. } = replicas;
         Rc::new(IsrTracker {
             shard: shard.clone(),
             images: images.clone(),
@@ -70,13 +53,14 @@ impl IsrTracker {
             peers: peers.clone(),
             leadership: leadership.clone(),
             announcer: announcer.clone(),
-            monitor: RefCell::default(),
+            reconnections: Reconnections::new(replicas, peers),
+            groups: RefCell::default(),
         })
     }
 
     /// The connection to a peer shard failed. Its process may have restarted since.
     pub fn note_disconnected(&self, peer: PeerId) {
-        self.monitor.borrow_mut().disconnected.insert(peer);
+        self.reconnections.note_disconnected(peer);
     }
 
     /// The announcement that this node leads `group` in `term`, with its current ISR.
@@ -91,8 +75,8 @@ impl IsrTracker {
         let Some(view) = image.groups.get(&group).filter(|_| self.peers.is_clustered()) else {
             return led;
         };
-        let monitor = self.monitor.borrow();
-        let isr = monitor.groups.get(&group).filter(|isr| isr.term().0 == term);
+        let groups = self.groups.borrow();
+        let isr = groups.get(&group).filter(|isr| isr.term().0 == term);
         let is_in_sync = |node: &NodeId| {
             *node == image.node
                 || isr.is_some_and(|isr| isr.followers().any(|it| it == replica_of(*node)))
@@ -108,13 +92,11 @@ impl IsrTracker {
         let view = image.groups.get(&group).filter(|view| view.voters.len() > 1);
         let Some(view) = view.filter(|_| self.peers.is_clustered()) else { return };
         let Some(lag) = self.raft.report_lag(group) else { return };
-        let mut monitor = self.monitor.borrow_mut();
-        monitor.forget_reconnected(&self.peers);
         let isr = Isr::new(&lag, |replica| {
-            was_in_sync(view, &lag, replica) && self.reaches(&monitor.disconnected, group, replica)
+            was_in_sync(view, &lag, replica) && self.reaches(group, replica)
         });
         self.raft.set_in_sync(group, isr.followers().collect(), self.lag_bounds().bytes);
-        monitor.groups.insert(group, isr);
+        self.groups.borrow_mut().insert(group, isr);
     }
 
     /// Checks the ISRs periodically; runs as long as the shard.
@@ -131,9 +113,9 @@ impl IsrTracker {
             let led =
                 led.map(|(group, term)| self.leader_announcement(&image, *group, *term)).collect();
             self.announcer.announce_isr_changes(led).await;
-            let monitor = self.monitor.borrow();
+            let groups = self.groups.borrow();
             for (group, _) in changed {
-                let followers = monitor.groups.get(&group).into_iter().flat_map(Isr::followers);
+                let followers = groups.get(&group).into_iter().flat_map(Isr::followers);
                 self.raft.set_in_sync(group, followers.collect(), self.lag_bounds().bytes);
             }
         }
@@ -141,14 +123,13 @@ impl IsrTracker {
 
     /// Returns the groups whose ISR changed, with their terms.
     fn check_isrs(&self) -> Vec<(RaftGroupId, u64)> {
-        let mut monitor = self.monitor.borrow_mut();
-        let IsrMonitor { groups, disconnected } = &mut *monitor;
+        let mut groups = self.groups.borrow_mut();
         let (mut changed, mut lag_bytes) = (Vec::new(), 0);
         let mut by_node = BTreeMap::new();
         groups.retain(|group, isr| {
             let lag = self.raft.report_lag(*group).filter(|lag| lag.term == isr.term());
             let Some(lag) = lag else { return false };
-            let is_reachable = |replica| self.reaches(disconnected, *group, replica);
+            let is_reachable = |replica| self.reaches(*group, replica);
             let changes = isr.check(&lag, self.lag_bounds(), is_reachable);
             changes
                 .iter()
@@ -162,7 +143,7 @@ impl IsrTracker {
             true
         });
         // After the checks, so that each failure is seen by at least one.
-        monitor.forget_reconnected(&self.peers);
+        self.reconnections.ask_reconnected();
         self.shard.metrics.isr_lag_bytes.set(lag_bytes);
         if let Ok(mut published) = self.shard.metrics.follower_lag.lock() {
             *published = by_node;
@@ -188,12 +169,13 @@ impl IsrTracker {
         }
     }
 
-    fn reaches(&self, disconnected: &BTreeSet<PeerId>, group: RaftGroupId, to: ReplicaId) -> bool {
-        let Some(node) = node_of(to).filter(|node| self.images.current().is_live(*node)) else {
-            return false;
-        };
+    /// Whether the entries that `to` acknowledges reach its partitions.
+    fn reaches(&self, group: RaftGroupId, to: ReplicaId) -> bool {
+        let image = self.images.current();
+        let takes_part = |node: &NodeId| image.is_live(*node) && !image.lags_in(group, *node);
+        let Some(node) = node_of(to).filter(takes_part) else { return false };
         let peer = self.peers.host_on(node, group).map(|shard| PeerId { node: node.0, shard });
-        peer.is_some_and(|peer| !disconnected.contains(&peer))
+        peer.is_some_and(|peer| !self.reconnections.is_pending(peer))
     }
 
     fn lag_bounds(&self) -> LagBounds {

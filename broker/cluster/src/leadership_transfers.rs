@@ -124,8 +124,10 @@ impl LeadershipTransfers {
             self.transfer_led_groups(image, statuses, may);
         }
         self.replace_fenced_leaders(image, statuses);
-        // A group that waits for metadata here serves no clients, even if Raft is healthy.
-        self.transfer_led_groups(image, statuses, |it, _| self.leadership.is_held(it.raft_group));
+        // A group that waits for metadata or a copy here serves no clients, even if Raft is healthy.
+        self.transfer_led_groups(image, statuses, |it, _| {
+            self.leadership.is_held(it.raft_group) || image.lags_in(it.raft_group, image.node)
+        });
     }
 
     /// Gives up each group in which voters with faster disks are a majority. Its commits do not wait
@@ -290,7 +292,8 @@ impl LeadershipTransfers {
             };
             let leader = node_of(leader).filter(|leader| image.is_fenced(*leader));
             let (Some(leader), Some(view)) = (leader, image.groups.get(&group)) else { continue };
-            if group == METADATA_GROUP || image.controller.is_none() || !image.is_live(me) {
+            let can_serve = image.is_live(me) && !image.lags_in(group, me);
+            if group == METADATA_GROUP || image.controller.is_none() || !can_serve {
                 continue;
             }
             let seen = self.rounds_fenced.borrow().get(&group).map_or(1, |seen| seen + 1);
@@ -458,8 +461,10 @@ fn transferee(
     let me = replica_of(image.node);
     let others = status.matched.iter().filter(|(replica, _)| *replica != me);
     let able = others.filter(|(replica, _)| {
-        let live = node_of(*replica).is_some_and(|node| image.is_live(node));
-        live && status.membership.voters.contains(replica) && is_eligible(*replica)
+        let can_serve = |node| image.is_live(node) && !image.lags_in(status.raft_group, node);
+        node_of(*replica).is_some_and(can_serve)
+            && status.membership.voters.contains(replica)
+            && is_eligible(*replica)
     });
     let offline = |replica| node_of(replica).map(|it| image.offline.count(status.raft_group, it));
     let best = able.max_by_key(|(replica, matched)| {

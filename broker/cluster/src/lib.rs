@@ -11,17 +11,18 @@
 //! - `predecessor.rs`: a node that has founded a cluster in place of a running one stops;
 //! - `registration.rs`, `discovery.rs`: a node registers its identity and addresses, and waits
 //!   while its id belongs to another directory (`join_rejection.rs`);
+//! - `member_lookup.rs`: a node that was away learns of the reinstall of another;
 //! - `voters.rs`: adding and removing metadata voters at run time; `quorum.rs`: their progress;
 //! - `redundancy.rs`: the intended numbers of voters and replicas; `health`: problems and warnings;
 //! - `upgrade.rs`: a format version is finalized once every node supports it;
 //! - `liveness.rs`: heartbeats; a node that is silent for `broker.session.timeout.ms` is fenced,
-//!   and unfenced when it returns;
+//!   like one that stops, and unfenced when it returns;
 //! - `metadata_writer.rs`, `applied_metadata.rs`: changing the metadata, and its newest image;
 //! - `leases.rs`: how a node that does not lead the metadata group changes metadata;
 //! - `leaders.rs`, `leader_announcer.rs`, `leader_relay.rs`: leadership announcements;
 //! - `leadership_transfers.rs`, `follower_paces.rs`: who should lead a group;
-//! - `isr.rs`, `isr_monitor.rs`: which replicas are in sync; `leader_silence.rs`: leaders that
-//!   stopped announcing;
+//! - `isr.rs`, `isr_monitor.rs`, `reconnection.rs`: which replicas are in sync;
+//!   `leader_silence.rs`: leaders that stopped announcing;
 //! - `replica_reads.rs`: the call that reads from another replica;
 //! - `reassignment`: a partition changes its Raft group, and with it its replicas;
 //! - `balancing`: reassignments that even out the measured load;
@@ -60,6 +61,7 @@ mod leadership_transfers;
 mod leases;
 mod left_over_groups;
 mod liveness;
+mod member_lookup;
 pub mod messages;
 mod metadata_writer;
 mod methods;
@@ -71,6 +73,7 @@ mod raft_transport;
 mod reassignment;
 mod receiver;
 mod recent_metadata;
+mod reconnection;
 mod redundancy;
 mod registration;
 mod replica_events;

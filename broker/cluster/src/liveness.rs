@@ -1,26 +1,28 @@
 //! Heartbeats and fencing: the leader of the metadata group decides which nodes are alive.
 //!
 //! Every node's metadata shard sends it a heartbeat twice a second, unless the node's disk is
-//! stalled. `controller::Sessions` has the rules.
+//! stalled or the node is stopping. `controller::Sessions` has the rules.
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 use std::time::Duration;
 
 use context::ShardContext;
-use controller::{HEARTBEAT_INTERVAL_MAX, Sessions};
-use metadata::{Image, NodeId};
+use controller::{Change, HEARTBEAT_INTERVAL_MAX, Sessions, has_majority};
+use metadata::{Image, MetadataRecord, NodeId};
 use replica::Raft;
 use rpc::PeerId;
-use runtime::time::{Instant, next_round};
+use runtime::time::{Instant, next_round, timeout};
 use serde::{Deserialize, Serialize};
 
 use crate::discovery::metadata_voters;
 use crate::messages::HEARTBEAT;
 use crate::metadata_writer::MetadataWriter;
 use crate::peers::{PeerMessage, Peers};
-use crate::voters::Voters;
 use crate::watchdog;
+
+/// How long a stopping node waits for the quorum to fence it.
+const FENCING_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Shows that a node is alive.
 #[derive(Debug, Serialize, Deserialize)]
@@ -34,30 +36,29 @@ impl PeerMessage for Heartbeat {
 }
 
 /// Sends and checks heartbeats.
-pub(crate) struct Liveness {
+pub struct Liveness {
     shard: ShardContext,
     raft: Rc<Raft>,
     peers: Rc<Peers>,
     writer: Rc<MetadataWriter>,
-    voters: Rc<Voters>,
+    is_stopping: Cell<bool>,
     /// The last heartbeat of each node; used while this node leads the metadata group.
     sessions: RefCell<Sessions>,
 }
 
 impl Liveness {
-    pub fn new(
+    pub(crate) fn new(
         shard: &ShardContext,
         raft: &Rc<Raft>,
         peers: &Rc<Peers>,
         writer: &Rc<MetadataWriter>,
-        voters: &Rc<Voters>,
     ) -> Rc<Liveness> {
         let part = Rc::new(Liveness {
             shard: shard.clone(),
             raft: raft.clone(),
             peers: peers.clone(),
             writer: writer.clone(),
-            voters: voters.clone(),
+            is_stopping: Cell::new(false),
             sessions: RefCell::default(),
         });
         peers.register_message(&part, |beat: Heartbeat, it: Rc<Self>, from: PeerId| {
@@ -69,7 +70,7 @@ impl Liveness {
     }
 
     /// Called when this node becomes the metadata leader.
-    pub fn begin_term(&self) {
+    pub(crate) fn begin_term(&self) {
         self.sessions
             .borrow_mut()
             .begin_term(self.shard.node.config.session_timeout, Instant::now());
@@ -79,13 +80,12 @@ impl Liveness {
         self.sessions.borrow_mut().record_heartbeat(node, Instant::now());
     }
 
-    /// Sends heartbeats or, on the metadata leader, checks them; runs as long as the metadata
-    /// shard.
-    pub async fn run_heartbeat_loop(self: Rc<Self>) {
+    /// Sends heartbeats or, on the metadata leader, checks them; runs until the node stops.
+    pub(crate) async fn run_heartbeat_loop(self: Rc<Self>) {
         let config = &self.shard.node.config;
         let every =
             config.heartbeat_interval.clamp(Duration::from_millis(50), HEARTBEAT_INTERVAL_MAX);
-        loop {
+        while !self.is_stopping.get() {
             if self.writer.leads_metadata() {
                 self.check_sessions().await;
             } else if !watchdog::is_stalled(&self.shard.node) {
@@ -94,6 +94,31 @@ impl Liveness {
                     .send(self.heartbeat_targets(), &Heartbeat { node: self.shard.node.node_id() });
             }
             next_round(every).await;
+        }
+    }
+
+    /// Fences this node, so that clients and new replicas avoid it at once; on the metadata shard, at
+    /// a graceful shutdown. Without a quorum, the session times out as after a crash.
+    pub async fn end_session(&self) {
+        self.is_stopping.set(true);
+        let image = self.writer.latest();
+        let node = image.node;
+        let voters = metadata_voters(&self.raft).unwrap_or_default();
+        let has_quorum = has_majority(&voters, |voter| image.is_live(voter));
+        let is_last = image.nodes.keys().all(|other| *other == node || image.is_fenced(*other));
+        if !has_quorum || is_last || !image.is_live(node) {
+            return;
+        }
+
+        let fence = move |image: &Image| {
+            let records = image.is_live(node).then_some(MetadataRecord::Fence { node });
+            Change { records: Vec::from_iter(records), response: () }
+        };
+        if !matches!(timeout(FENCING_TIMEOUT, self.writer.change_metadata(fence)).await, Ok(Ok(())))
+        {
+            tracing::info!(
+                "no metadata quorum responds; this node stays listed until its session ends"
+            );
         }
     }
 
@@ -114,7 +139,6 @@ impl Liveness {
         self.record_heartbeat(self.shard.node.node_id());
         let time_limit = self.shard.node.config.session_timeout;
         let image = self.writer.latest();
-        self.voters.remove_obsolete_learners(&image);
         let fencing = self.sessions.borrow_mut().check(&image, time_limit, Instant::now());
         if fencing.is_empty() {
             return;

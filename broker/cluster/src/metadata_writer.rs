@@ -34,6 +34,7 @@ use runtime::time::timeout;
 use crate::applied_metadata::AppliedMetadata;
 use crate::peers::Peers;
 
+pub(crate) mod members;
 pub(crate) mod under_lease;
 
 pub use controller::{Change, ChangeError};

@@ -52,6 +52,8 @@ methods! {
     Paged = 10,
     /// Notifies a node that it was removed or expelled.
     Excluded = 11,
+    /// The data directory of a node, with the index of the responder's metadata.
+    LookUpMember = 12,
     /// Asks which of the given reassignments have nearly caught up.
     ReassignmentProgress = 20,
     /// Asks for the end offsets of sealed partitions.
@@ -98,6 +100,8 @@ methods! {
     SurveyRun = 54,
     /// What a node's strays have of the records that all replicas have lost.
     FirstInStrays = 55,
+    /// The offline replicas of a shard that has reconnected.
+    OfflineOnShard = 56,
     /// The format versions that a node supports.
     FormatSupport = 90,
     /// Checks that partitions belong to a transaction.

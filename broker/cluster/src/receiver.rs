@@ -8,6 +8,7 @@ use rpc::{BadMessage, CallFailure, Handler, HandlerFuture, PeerId, Rejection};
 
 use crate::ClusterShard;
 use crate::exclusion::Exclusion;
+use crate::member_lookup::MemberLookup;
 use crate::messages::RAFT;
 use crate::peers::Peers;
 use crate::raft_transport::{PeerFailures, RaftReceiver};
@@ -19,6 +20,7 @@ pub(crate) struct Receiver {
     raft: Weak<RaftReceiver>,
     failures: Weak<PeerFailures>,
     exclusion: Weak<Exclusion>,
+    member_lookup: Weak<MemberLookup>,
 }
 
 impl Receiver {
@@ -28,6 +30,7 @@ impl Receiver {
             raft: Rc::downgrade(&cluster.raft_receiver),
             failures: Rc::downgrade(&cluster.peer_failures),
             exclusion: Rc::downgrade(&cluster.exclusion),
+            member_lookup: Rc::downgrade(&cluster.member_lookup),
         })
     }
 }
@@ -53,6 +56,12 @@ impl Handler for Receiver {
 
     fn admits(&self, node: i32, directory: [u8; 16]) -> bool {
         self.exclusion.upgrade().is_none_or(|it| it.admits(NodeId(node), TopicId(directory)))
+    }
+
+    fn has_other_directory(&self, node: i32) {
+        if let Some(lookup) = self.member_lookup.upgrade() {
+            lookup.start(NodeId(node));
+        }
     }
 
     fn rejected(&self, by: PeerId, rejection: Rejection) {

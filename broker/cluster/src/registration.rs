@@ -7,8 +7,8 @@
 //! it. An empty directory waits until the cluster has given that one up, and has no Raft log
 //! meanwhile, so it can neither vote nor be counted.
 
-use std::cell::{Cell, OnceCell};
-use std::collections::{BTreeMap, BTreeSet};
+use std::cell::Cell;
+use std::collections::BTreeSet;
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -60,9 +60,6 @@ pub(crate) struct Registration {
     peers: Rc<Peers>,
     writer: Rc<MetadataWriter>,
     upgrades: Rc<FormatUpgrades>,
-    /// The nodes in the metadata log at startup. The image lacks those since the last checkpoint
-    /// until a leader confirms their entries, which no leader does for a superseded directory.
-    logged: OnceCell<BTreeMap<NodeId, NodeAddress>>,
     warned_of_id_at: Cell<Option<Instant>>,
 }
 
@@ -80,14 +77,8 @@ impl Registration {
             peers: peers.clone(),
             writer: writer.clone(),
             upgrades: upgrades.clone(),
-            logged: OnceCell::new(),
             warned_of_id_at: Cell::new(None),
         })
-    }
-
-    /// Notes the nodes in the recovered metadata log; once, before the metadata group starts.
-    pub fn note_logged(&self, nodes: &BTreeMap<NodeId, NodeAddress>) {
-        self.logged.get_or_init(|| nodes.clone());
     }
 
     /// Joins the cluster; returns when the node is registered and has applied all earlier metadata.
@@ -245,7 +236,9 @@ impl Registration {
     fn knows_its_directory(&self) -> bool {
         let image = self.writer.latest();
         let peering = image.nodes.get(&image.node).and_then(|node| node.peering.as_ref());
-        let logged = self.logged.get().and_then(|nodes| nodes.get(&image.node)?.directory);
+        // The image lacks the entries since the last checkpoint until a leader confirms them, which no
+        // leader does for a superseded directory.
+        let logged = self.peers.learnt_nodes().get(&image.node).and_then(|own| own.directory);
         let own = self.shard.data.identity.directory;
         peering.is_some_and(|peering| peering.directory == own) || logged == Some(own.0)
     }
@@ -357,13 +350,9 @@ impl Registration {
     /// The other nodes that this node knows. Also sets their peer addresses where missing.
     fn contacts(&self) -> BTreeSet<NodeId> {
         let image = self.writer.latest();
-        self.peers.add_unknown_nodes(&image);
+        self.peers.learn_nodes_of(&image);
         let voters = self.shard.node.config.quorum.voters.iter().map(|voter| NodeId(voter.node_id));
-        let clustered =
-            image.nodes.iter().filter(|(_, node)| node.peering.is_some()).map(|(id, _)| *id);
-        let logged = self.logged.get().into_iter().flat_map(BTreeMap::keys).copied();
-        let logged = logged.filter(|id| !image.knows_node(*id));
-        voters.chain(clustered).chain(logged).filter(|id| *id != image.node).collect()
+        voters.chain(self.peers.learnt_nodes().into_keys()).filter(|id| *id != image.node).collect()
     }
 
     /// Records the node addresses that a peer reported.

@@ -18,6 +18,7 @@ use crate::leaders::GroupLeaders;
 use crate::leadership_transfers::LeadershipTransfers;
 use crate::leases::Leases;
 use crate::liveness::Liveness;
+use crate::member_lookup::MemberLookup;
 use crate::metadata_writer::MetadataWriter;
 use crate::peers::Peers;
 use crate::producer_ids::ProducerIds;
@@ -71,11 +72,12 @@ pub struct ClusterShard {
     pub surveyor: Rc<Surveyor>,
     /// The lost nodes that a rebuild of the metadata quorum has given up.
     pub given_up: Rc<GivenUp>,
+    /// Sends and checks heartbeats.
+    pub liveness: Rc<Liveness>,
     /// Handles the events of the layer below, once the wiring connects it.
     pub events: Rc<ReplicaEvents>,
-    pub(crate) registration: Rc<Registration>,
     pub(crate) prober: Rc<Prober>,
-    pub(crate) liveness: Rc<Liveness>,
+    pub(crate) member_lookup: Rc<MemberLookup>,
     pub(crate) disk_progress: Rc<DiskProgress>,
     pub(crate) exclusion: Rc<Exclusion>,
     pub(crate) driver: Rc<ReassignmentDriver>,
@@ -92,7 +94,7 @@ impl ClusterShard {
         let writer = MetadataWriter::new(shard, images, raft, &replicas.installer, &peers);
         let relay = LeaderRelay::new(shard, images, &peers, &writer);
         let announcer = LeaderAnnouncer::new(shard, images, &peers, &writer, &relay);
-        let isr = IsrTracker::new(shard, images, raft, &peers, leadership, &announcer);
+        let isr = IsrTracker::new(replicas, &peers, &announcer);
         let transfers = LeadershipTransfers::new(shard, images, raft, &peers, disk, leadership);
         let leaders =
             GroupLeaders::new(images, raft, leadership, &writer, &isr, &announcer, &transfers);
@@ -110,7 +112,7 @@ impl ClusterShard {
             &registration,
         );
         let voters = Voters::new(shard, raft, &peers, &writer, &formation);
-        let liveness = Liveness::new(shard, raft, &peers, &writer, &voters);
+        let liveness = Liveness::new(shard, raft, &peers, &writer);
         let events =
             ReplicaEvents::new(shard, &peers, &writer, &quorum, &liveness, &formation, &leaders);
         let unclean = UncleanElector::new(shard, images, &peers, &writer);
@@ -139,9 +141,9 @@ impl ClusterShard {
             surveyor: Surveyor::new(shard, images, &peers),
             exclusion: Exclusion::new(shard, images, raft, &peers, &given_up),
             given_up,
+            member_lookup: MemberLookup::new(shard, raft, &peers, &writer),
             disk_progress: DiskProgress::new(replicas, &peers, &transfers),
             events,
-            registration,
             prober,
             liveness,
             upgrades,

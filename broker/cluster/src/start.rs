@@ -28,9 +28,8 @@ impl ClusterShard {
     /// A message if the peer listener cannot be bound.
     pub fn start_cluster(&self) -> Result<(), String> {
         let receiver = Receiver::new(self);
-        let nodes = self.formation.nodes_in_log();
-        self.registration.note_logged(&nodes);
-        self.peers.listen(receiver, nodes)?;
+        self.formation.learn_nodes_in_log();
+        self.peers.listen(receiver)?;
         self.replicas.membership.join();
         let election_timeout = self.replicas.shard.node.config.election_timeout;
         spawn(Class::Control, self.raft_receiver.clone().run_tick_loop(election_timeout));
@@ -42,6 +41,7 @@ impl ClusterShard {
             let writer = || self.metadata_writer.clone();
             spawn(Class::Latency, run_publish_loop(shard.clone(), writer(), self.peers.clone()));
             spawn(Class::Control, self.liveness.clone().run_heartbeat_loop());
+            spawn(Class::Control, self.voters.clone().run_learner_removal_loop());
             spawn(Class::Control, self.relay.clone().run_relay_loop());
             shard.node.clock.distrust();
             spawn(Class::Control, self.prober.clone().run_probe_loop());

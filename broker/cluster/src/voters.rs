@@ -13,19 +13,21 @@ use controller::{
 };
 use futures_util::future::LocalBoxFuture;
 use metadata::{Image, METADATA_GROUP, METADATA_SHARD, NodeId, node_of, replica_of};
-use raft_group::{ConfChange, GroupStatus, MemberChange, Membership, ProposeError, ReplicaId};
+use raft_group::{GroupStatus, MemberChange, Membership, ProposeError, ReplicaId};
 use replica::Raft;
 use rpc::PeerId;
 use runtime::sync::Semaphore;
-use runtime::time::{Instant, sleep, timeout};
+use runtime::time::{Instant, next_round, sleep, timeout};
 
 use crate::formation::ClusterFormation;
 use crate::metadata_writer::MetadataWriter;
+use crate::metadata_writer::members::MemberChangeError::{NotLeader, Rejected};
 use crate::methods::Method;
 use crate::peers::{Extended, PeerCall, Peers};
 
 /// Interval for polling the progress of a change.
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
+const LEARNER_CHECK_INTERVAL: Duration = Duration::from_millis(500);
 /// How long a leader waits for its leadership transfer.
 const TRANSFER_TIMEOUT: Duration = Duration::from_secs(2);
 
@@ -209,20 +211,21 @@ impl Voters {
         is_done: impl Fn(&Membership) -> bool,
     ) -> Result<(), VoterChangeError> {
         loop {
-            let lock = self.writer.applied().lock().await;
-            let status = self.led_metadata()?;
-            if is_done(&status.membership) {
-                return Ok(());
-            }
-            let change = ConfChange { changes: vec![change] };
-            match self.raft.propose_conf_change(METADATA_GROUP, &change) {
-                Ok(_) | Err(ProposeError::ChangePending(_) | ProposeError::Transferring(_)) => {}
-                Err(ProposeError::NotLeader { .. } | ProposeError::NotReady(_)) => {
+            let unless_done =
+                |status: &GroupStatus| (!is_done(&status.membership)).then_some(change);
+            match self.writer.change_members(unless_done).await {
+                Ok(None) => return Ok(()),
+                Ok(Some(_))
+                | Err(Rejected(ProposeError::ChangePending(_) | ProposeError::Transferring(_))) => {
+                }
+                Err(
+                    NotLeader
+                    | Rejected(ProposeError::NotLeader { .. } | ProposeError::NotReady(_)),
+                ) => {
                     return Err(VoterChangeError::NotLeader);
                 }
                 Err(error) => return Err(VoterChangeError::TimedOut(error.to_string())),
             }
-            drop(lock);
             sleep(POLL_INTERVAL).await;
         }
     }
@@ -232,25 +235,31 @@ impl Voters {
         status.ok_or(VoterChangeError::NotLeader)
     }
 
-    /// Removes a learner whose node is no longer in the cluster; the leader calls this
-    /// periodically.
-    pub(crate) fn remove_obsolete_learners(&self, image: &Image) {
-        let Ok(status) = self.led_metadata() else { return };
+    /// Removes the learners whose nodes are no longer in the cluster; runs as long as the metadata
+    /// shard.
+    pub(crate) async fn run_learner_removal_loop(self: Rc<Self>) {
+        loop {
+            next_round(LEARNER_CHECK_INTERVAL).await;
+            // The lock would delay metadata changes, and most rounds find nothing.
+            if self.led_metadata().is_ok_and(|status| self.obsolete_learner(&status).is_some()) {
+                self.remove_obsolete_learner().await;
+            }
+        }
+    }
+
+    async fn remove_obsolete_learner(&self) {
+        let removal =
+            |status: &GroupStatus| self.obsolete_learner(status).map(MemberChange::Remove);
+        // The next round tries again.
+        let _ = self.writer.change_members(removal).await;
+    }
+
+    fn obsolete_learner(&self, status: &GroupStatus) -> Option<ReplicaId> {
         if status.last_index.0 != self.writer.applied_index() {
-            return; // A pending entry may register one of them.
+            return None; // A pending entry may register one of them.
         }
-        if self.writer.applied().is_locked() {
-            return; // Waiting would delay the caller's check of the sessions.
-        }
-        let left = self.formation.joiners.borrow_mut().obsolete_learner(
-            image,
-            &status.membership,
-            Instant::now(),
-        );
-        if let Some(left) = left {
-            let change = ConfChange { changes: vec![MemberChange::Remove(left)] };
-            let _ = self.raft.propose_conf_change(METADATA_GROUP, &change);
-        }
+        let mut joiners = self.formation.joiners.borrow_mut();
+        joiners.obsolete_learner(&self.writer.latest(), &status.membership, Instant::now())
     }
 
     /// Unregisters a node, unless it is a voter as far as this node knows; on the metadata shard.

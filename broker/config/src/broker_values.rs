@@ -90,6 +90,11 @@ impl BrokerValues {
         }
     }
 
+    /// `auto.leader.rebalance.enable`.
+    pub fn prefers_leaders(&self) -> bool {
+        self.boolean("auto.leader.rebalance.enable")
+    }
+
     pub(crate) fn boolean(&self, name: &str) -> bool {
         self.value(name) == Some(Value::Boolean(true))
     }

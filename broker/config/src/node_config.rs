@@ -227,7 +227,7 @@ impl NodeConfig {
             election_timeout: v.millis("millrace.election.timeout.ms"),
             replica_lag_max: v.millis("replica.lag.time.max.ms"),
             replica_lag_bytes_max: v.size("millrace.replica.lag.max.bytes"),
-            prefer_leaders: values.boolean("auto.leader.rebalance.enable"),
+            prefer_leaders: values.prefers_leaders(),
             listeners,
             socket_listeners,
             moves_connections: values.boolean("millrace.connection.move.enable"),

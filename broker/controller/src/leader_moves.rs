@@ -82,7 +82,7 @@ fn plan_leader_move(
     let mut placer = Placer::new(image);
     placer.begin_topic(Some(topic));
     let to =
-        is_healthy(image, &placement).then(|| placer.place_under_first(placement.group, &voters));
+        is_healthy(image, &placement).then(|| placer.place_under(placement.group, &voters, node));
     let to = to.flatten().ok_or(LeaderMoveError::Unhealthy { partition })?;
     let mut records = placer.take_created();
     records.push(MetadataRecord::BeginReassignment { topic: id.topic, index: id.index, to, id: 0 });

@@ -191,6 +191,15 @@ mod tests {
     }
 
     #[test]
+    fn a_replica_on_an_expelled_node_is_dropped_although_the_factor_is_lower() {
+        let mut image = image(5, 3);
+        let voters = (1..=5).map(NodeId).collect();
+        image.apply(&MetadataRecord::ChangeRaftGroup { group: RaftGroupId(1), voters }).unwrap();
+        image.apply(&MetadataRecord::ExpelNode { node: NodeId(4) }).unwrap();
+        assert_eq!(round(&mut image), Some(4));
+    }
+
+    #[test]
     fn seeds_that_have_left_the_cluster_or_the_quorum_are_not_missing_voters() {
         let (mut image, seeds) = (image(5, 0), [1, 2, 3, 4, 5, 6, 7].map(NodeId));
         image.apply_all(&Vec::from_iter(intent_record(&image, 3, false))).unwrap();

@@ -1,13 +1,13 @@
 //! Decides from heartbeats which nodes are alive.
 //!
 //! A node that is silent for `broker.session.timeout.ms` is fenced by a metadata record: it is
-//! hidden from clients and gets no new replicas. Its replicas remain assigned; Raft continues
+//! hidden from clients and leads no new partition. Its replicas remain assigned; Raft continues
 //! without them as long as there is a majority. A new leader gives every unfenced node a full session
 //! timeout. One that was the leader a moment ago continues to count, or frequent elections would keep
-//! a dead node unfenced. A fenced node returns only by a heartbeat or by registering again, which
-//! also starts a full session timeout.
+//! a dead node unfenced. A node that stops cleanly fences itself. A fenced node returns only by a
+//! later heartbeat or by registering again, which also starts a full session timeout.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use metadata::{Image, MetadataRecord, NodeId};
@@ -24,6 +24,9 @@ pub struct Sessions {
     /// The last heartbeat of each node. A fenced node has an entry only while it sends heartbeats.
     heard: BTreeMap<NodeId, Instant>,
     checked_at: Option<Instant>,
+    /// The nodes that were fenced at the last check. Only their heartbeats are known to be newer
+    /// than their fencing.
+    fenced: BTreeSet<NodeId>,
     /// How long each node had been silent at the end of this leader's previous term.
     earlier_silence: BTreeMap<NodeId, Duration>,
 }
@@ -49,8 +52,10 @@ impl Sessions {
     /// Finds the nodes to fence and to unfence.
     pub fn check(&mut self, image: &Image, timeout: Duration, now: Instant) -> Fencing {
         let is_back = |at: &Instant| now - *at < timeout.min(3 * HEARTBEAT_INTERVAL_MAX);
-        self.heard
-            .retain(|id, at| image.nodes.get(id).is_some_and(|node| !node.fenced || is_back(at)));
+        self.heard.retain(|id, at| {
+            image.is_live(*id) || image.is_fenced(*id) && self.fenced.contains(id) && is_back(at)
+        });
+        self.fenced = image.nodes.keys().copied().filter(|id| image.is_fenced(*id)).collect();
         self.checked_at = Some(now);
         let earlier_silence = std::mem::take(&mut self.earlier_silence);
         let (mut fence, mut unfence) = (Vec::new(), Vec::new());
@@ -124,6 +129,14 @@ mod tests {
         assert_eq!(check(&mut sessions, &image(true), now), (vec![], vec![]));
         sessions.record_heartbeat(TWO, now);
         assert_eq!(check(&mut sessions, &image(true), now), (vec![], vec![TWO]));
+    }
+
+    #[test]
+    fn the_last_heartbeat_of_a_node_that_has_fenced_itself_does_not_unfence_it() {
+        let (mut sessions, now) = (Sessions::default(), Instant::from_nanos(0));
+        check(&mut sessions, &image(false), now);
+        sessions.record_heartbeat(TWO, now);
+        assert_eq!(check(&mut sessions, &image(true), now), (vec![], vec![]));
     }
 
     #[test]

@@ -4,7 +4,7 @@
 use imbl::{OrdMap, OrdSet};
 use serde::{Deserialize, Serialize};
 
-use crate::ids::{NodeId, PartitionId, TopicId};
+use crate::ids::{NodeId, PartitionId, RaftGroupId, TopicId, group_id};
 use crate::image::Image;
 use crate::reassignment::ReassignmentState;
 use crate::record::MetadataRecord;
@@ -40,6 +40,52 @@ pub enum BalancerRecord {
         /// Whether the node leads only groups that no other node can lead.
         is_enabled: bool,
     },
+    /// A new group is first led by another voter than its first, so that the partitions which are
+    /// reassigned to it keep their leader.
+    FirstLeader {
+        /// The group, which the same entry creates.
+        #[serde(with = "group_id")]
+        group: RaftGroupId,
+        /// The voter.
+        node: NodeId,
+    },
+}
+
+impl BalancerRecord {
+    pub(crate) fn first_leader(group: RaftGroupId, node: NodeId) -> MetadataRecord {
+        MetadataRecord::Balancer(BalancerRecord::FirstLeader { group, node })
+    }
+
+    pub(crate) fn apply_to(&self, image: &mut Image) {
+        let state = &mut image.balancer;
+        match self {
+            BalancerRecord::Round { id, now_ms } => {
+                state.round = Some(if *id == 0 { image.index } else { *id });
+                let holds = state.held_until_ms.clone();
+                for (id, _) in holds.iter().filter(|(_, end)| *end < now_ms) {
+                    state.held_until_ms.remove(id);
+                }
+            }
+            BalancerRecord::Hold { partitions, until_ms } => {
+                state.held_until_ms.extend(partitions.iter().map(|id| (*id, *until_ms)));
+            }
+            BalancerRecord::Drained { node, epoch: Some(epoch) } => {
+                state.drained.insert(*node, *epoch);
+            }
+            BalancerRecord::Drained { node, epoch: None } => {
+                state.drained.remove(node);
+            }
+            BalancerRecord::Maintenance { node, is_enabled: true } => {
+                state.maintenance.insert(*node);
+            }
+            BalancerRecord::Maintenance { node, is_enabled: false } => state.end_maintenance(*node),
+            BalancerRecord::FirstLeader { group, node } => {
+                if let Some(view) = image.groups.get_mut(group) {
+                    view.first_leader = Some(*node);
+                }
+            }
+        }
+    }
 }
 
 /// The balancer's section of the image.
@@ -60,31 +106,6 @@ impl BalancerState {
     /// Whether the balancer must not move the partition now.
     pub fn is_held(&self, id: PartitionId, now_ms: i64) -> bool {
         self.held_until_ms.get(&id).is_some_and(|until_ms| now_ms < *until_ms)
-    }
-
-    /// `index` is that of the record's entry.
-    pub(crate) fn apply(&mut self, record: &BalancerRecord, index: u64) {
-        match record {
-            BalancerRecord::Round { id, now_ms } => {
-                self.round = Some(if *id == 0 { index } else { *id });
-                for (id, _) in self.held_until_ms.clone().iter().filter(|(_, end)| *end < now_ms) {
-                    self.held_until_ms.remove(id);
-                }
-            }
-            BalancerRecord::Hold { partitions, until_ms } => {
-                self.held_until_ms.extend(partitions.iter().map(|id| (*id, *until_ms)));
-            }
-            BalancerRecord::Drained { node, epoch: Some(epoch) } => {
-                self.drained.insert(*node, *epoch);
-            }
-            BalancerRecord::Drained { node, epoch: None } => {
-                self.drained.remove(node);
-            }
-            BalancerRecord::Maintenance { node, is_enabled: true } => {
-                self.maintenance.insert(*node);
-            }
-            BalancerRecord::Maintenance { node, is_enabled: false } => self.end_maintenance(*node),
-        }
     }
 
     pub(crate) fn end_maintenance(&mut self, node: NodeId) {
@@ -157,16 +178,20 @@ mod tests {
 
     #[test]
     fn a_snapshot_keeps_the_round_and_the_holds_until_they_end() {
-        let (mut state, mut restored) = (BalancerState::default(), BalancerState::default());
-        records().iter().for_each(|record| state.apply(record, 9));
-        for record in state.to_records() {
+        let (config, _) = config::NodeConfig::from_properties("node.id=1\nlog.dirs=/x").unwrap();
+        let mut image = Image::empty("c", NodeId(1), 1, std::sync::Arc::new(config.values));
+        let mut restored = image.clone();
+        image.index = 9;
+        records().iter().for_each(|record| record.apply_to(&mut image));
+        for record in image.balancer.to_records() {
             let MetadataRecord::Balancer(record) = record else { panic!("{record:?}") };
-            restored.apply(&record, 0);
+            record.apply_to(&mut restored);
         }
+        let state = &restored.balancer;
         let begun_by = |id| ReassignmentState { to: RaftGroupId(1), id, sealed: None };
-        assert!(restored.owns(&begun_by(9)) && !restored.owns(&begun_by(10)));
-        assert!(restored.is_held(ID, 4) && !restored.is_held(ID, 5));
-        restored.apply(&BalancerRecord::Round { id: 0, now_ms: 6 }, 12);
-        assert_eq!(restored.to_records().count(), 2, "the hold is forgotten");
+        assert!(state.owns(&begun_by(9)) && !state.owns(&begun_by(10)));
+        assert!(state.is_held(ID, 4) && !state.is_held(ID, 5));
+        BalancerRecord::Round { id: 0, now_ms: 6 }.apply_to(&mut restored);
+        assert_eq!(restored.balancer.to_records().count(), 2, "the hold is forgotten");
     }
 }

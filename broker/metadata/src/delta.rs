@@ -90,6 +90,11 @@ impl<'a> ImageDelta<'a> {
             || self.reassignments.iter().any(|id| id.topic == topic)
     }
 
+    /// The partitions in which a replica has begun or ceased to lag.
+    pub fn lagging_changes(&self) -> Vec<PartitionId> {
+        self.image.lagging.changes_since(&self.before.lagging)
+    }
+
     /// Whether a node registered, was removed, or was fenced or unfenced.
     pub fn nodes_changed(&self) -> bool {
         self.before.nodes != self.image.nodes
@@ -113,7 +118,7 @@ impl<'a> TopicChange<'a> {
     }
 
     /// The index and both records of each partition whose record differs.
-    pub(crate) fn changed_records(
+    pub fn changed_records(
         self,
     ) -> impl Iterator<Item = (i32, Option<&'a PartitionRecord>, Option<&'a PartitionRecord>)> {
         let [old, new] = [self.before, self.after]

@@ -21,6 +21,8 @@ use crate::image::{Image, hosting_shard};
 pub struct RaftGroupView {
     /// Voters in replica order.
     pub voters: Arc<[NodeId]>,
+    /// The voter that campaigns when the group is created, if that is not the first.
+    pub first_leader: Option<NodeId>,
     /// The leader, if known.
     pub leader: Option<NodeId>,
     /// Term of that leader; 0 before the first election.

@@ -80,6 +80,8 @@ pub struct Image {
     pub balancer: crate::BalancerState,
     /// How many voters and replicas the cluster is meant to have.
     pub redundancy: crate::Redundancy,
+    /// The replicas that have yet to copy what a reassignment ended without.
+    pub lagging: crate::LaggingReplicas,
     /// Links to other clusters, and their mirror topics.
     pub links: crate::Links,
     /// The cluster's directory in the object store, once it has had a tiered topic.
@@ -131,7 +133,7 @@ pub struct PartitionPlacement {
     pub leader_epoch: i32,
     /// Replica list.
     pub replicas: Arc<[NodeId]>,
-    /// Replicas that are in sync and neither fenced nor offline.
+    /// Replicas that are in sync and neither fenced, offline nor lagging.
     pub in_sync: Arc<[NodeId]>,
 }
 
@@ -180,6 +182,7 @@ impl Image {
             partition_limits: OrdMap::new(),
             balancer: Default::default(),
             redundancy: Default::default(),
+            lagging: Default::default(),
             links: Default::default(),
             remote_directory: None,
             remote_ownership: None,
@@ -248,7 +251,11 @@ impl Image {
             leader: group.leader,
             leader_epoch: leader_epoch(record, group.term),
             replicas: group.voters.clone(),
-            in_sync: self.offline.exclude(id, self.live_of(group.in_sync())),
+            in_sync: self.lagging.exclude(
+                record.group,
+                id,
+                self.offline.exclude(id, self.live_of(group.in_sync())),
+            ),
         })
     }
 
@@ -373,6 +380,7 @@ impl Image {
             MetadataRecord::CreateRaftGroup { group, voters } => {
                 let view = RaftGroupView {
                     voters: voters.clone().into(),
+                    first_leader: None,
                     leader: None,
                     term: 0,
                     isr: None,
@@ -421,6 +429,7 @@ impl Image {
                 self.unclean.forget_topic(*topic);
                 self.balancer.forget_topic(*topic);
                 self.redundancy.forget_topic(*topic);
+                self.lagging.forget_topic(*topic);
                 self.links.forget_topic(*topic);
                 if self.format_version >= FormatVersion::V7 {
                     self.deleted_topics.add(*topic);
@@ -454,7 +463,7 @@ impl Image {
             MetadataRecord::FinishReassignment { topic, .. } => {
                 self.finish_reassignments(*topic, std::slice::from_ref(record))?;
             }
-            MetadataRecord::Balancer(record) => self.balancer.apply(record, self.index),
+            MetadataRecord::Balancer(record) => record.apply_to(self),
             MetadataRecord::CancelReassignment { topic, index } => {
                 self.end_reassignment(PartitionId { topic: *topic, index: *index })
                     .map_err(contradiction)?;

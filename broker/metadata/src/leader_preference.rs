@@ -35,7 +35,9 @@ impl Image {
     /// The voter that campaigns when a group is created.
     pub fn first_leader(&self, group: RaftGroupId) -> Option<NodeId> {
         let voters = self.voters(group);
-        voters.iter().find(|node| !self.is_in_maintenance(**node)).or(voters.first()).copied()
+        let chosen = self.groups.get(&group)?.first_leader;
+        let may_lead = |node: &NodeId| self.is_live(*node) && !self.is_in_maintenance(*node);
+        chosen.into_iter().chain(voters.iter().copied()).find(may_lead).or(voters.first().copied())
     }
 
     /// The voters that should lead a group instead of `leader`, the best first. The first voter of

@@ -22,6 +22,7 @@ mod group_leaders;
 mod group_partitions;
 mod ids;
 mod image;
+mod lagging_replicas;
 mod leader_preference;
 mod links;
 mod lost_offsets;
@@ -62,6 +63,7 @@ pub use ids::{
     node_of, replica_of,
 };
 pub use image::{INTERNAL_TOPICS, Image, ImageError, PartitionPlacement, Topic, hosting_shard};
+pub use lagging_replicas::LaggingReplicas;
 pub use links::{
     AccessEntry, BatchSummary, Link, LinkRecord, LinkSettings, Links, Mirror, MirrorState,
     PartitionPoint, PromotionPoint, RecordChecksum,
@@ -71,8 +73,8 @@ pub use nodes::{Peering, RegisteredNode, RemovedNode, expulsion_message};
 pub use offline_replicas::{OfflineReplicas, OfflineSet};
 pub use ownership::{Claim, Ownership, Standing};
 pub use placement::{
-    Placer, PlannedHandover, left_over_groups, place_partitions, plan_handovers, raise_replication,
-    replica_lists,
+    Placer, PlannedHandover, Racks, left_over_groups, place_partitions, plan_handovers,
+    raise_replication, replica_lists,
 };
 pub use protected_topics::{ProtectedTopicError, ProtectedTopics, SCHEMAS_TOPIC};
 pub use reassignment::{Reassignment, ReassignmentState, Reassignments};

@@ -14,7 +14,7 @@ pub struct RegisteredNode {
     pub rack: Option<Arc<str>>,
     /// Listener name, security protocol, host, port. A shard-direct listener has one per shard.
     pub endpoints: Arc<[(String, String, String, u16)]>,
-    /// Its session has timed out: it is hidden from clients and gets no new replicas.
+    /// It has stopped, or its session has timed out: it is hidden from clients and leads no new partition.
     pub fenced: bool,
     /// How other nodes reach it; absent for a standalone node.
     pub peering: Option<Peering>,

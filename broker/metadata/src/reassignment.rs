@@ -162,6 +162,7 @@ impl Image {
             self.check_groups(&[*partition])
                 .and_then(|()| self.end_reassignment(PartitionId { topic, index: *index }))
                 .map_err(|problem| ImageError { version, problem })?;
+            self.end_lagging(PartitionId { topic, index: *index });
             partitions[*index as usize] = *partition;
         }
         self.topics.insert(Topic { partitions: partitions.into(), ..(*old).clone() });

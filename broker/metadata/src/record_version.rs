@@ -69,6 +69,7 @@ impl MetadataRecord {
                 | BalancerRecord::Hold { .. }
                 | BalancerRecord::Drained { .. } => FormatVersion::V5,
                 BalancerRecord::Maintenance { .. } => FormatVersion::V9,
+                BalancerRecord::FirstLeader { .. } => FormatVersion::V15,
             },
             Self::Link(record) => match record {
                 LinkRecord::SetLink(_) | LinkRecord::RemoveLink { .. } => FormatVersion::V5,
@@ -85,6 +86,7 @@ impl MetadataRecord {
             Self::Redundancy(
                 RedundancyRecord::Voters { .. } | RedundancyRecord::Replicas { .. },
             ) => FormatVersion::V7,
+            Self::Redundancy(RedundancyRecord::Lagging { .. }) => FormatVersion::V15,
             Self::DeletedTopics { .. } => FormatVersion::V7,
             Self::Unclean(
                 UncleanRecord::Begin { .. }

@@ -25,6 +25,16 @@ pub enum RedundancyRecord {
         /// Below 2, nothing is left to regain.
         factor: u16,
     },
+    /// A reassignment has ended without a replica, or that replica has caught up since
+    /// (`lagging_replicas.rs`).
+    Lagging {
+        /// The partition.
+        partition: PartitionId,
+        /// The node of the replica.
+        node: NodeId,
+        /// Whether it may lack records of the partition's earlier groups.
+        is_lagging: bool,
+    },
 }
 
 /// The intended redundancy, as far as the log records it.
@@ -39,6 +49,11 @@ impl RedundancyRecord {
     pub fn regain(topic: TopicId, factor: usize) -> MetadataRecord {
         let factor = u16::try_from(factor).unwrap_or(u16::MAX);
         MetadataRecord::Redundancy(RedundancyRecord::Replicas { topic, factor })
+    }
+
+    /// The record that makes a replica lag, or ends that.
+    pub fn lagging(partition: PartitionId, node: NodeId, is_lagging: bool) -> MetadataRecord {
+        MetadataRecord::Redundancy(RedundancyRecord::Lagging { partition, node, is_lagging })
     }
 
     /// The record that ends the regaining of replicas.
@@ -67,6 +82,9 @@ impl RedundancyRecord {
                     image.redundancy.factors.insert(topic, factor);
                 }
             }
+            RedundancyRecord::Lagging { partition, node, is_lagging } => {
+                image.set_lagging(partition, node, is_lagging);
+            }
         }
     }
 }
@@ -87,13 +105,16 @@ impl Redundancy {
         self.factors.iter().map(|(topic, factor)| (*topic, usize::from(*factor)))
     }
 
-    /// The partitions of `topic` that lack replicas. One that is being reassigned still does, and
-    /// replicas on expelled nodes do not count.
+    /// The partitions of `topic` that lack replicas. One that is being reassigned still does. So does
+    /// one with a replica on an expelled node, even if an operator has lowered the factor since.
     pub fn lacking(image: &Image, topic: TopicId) -> impl Iterator<Item = PartitionId> {
         let factor = image.redundancy.factor(topic).unwrap_or(0);
         let partitions = image.topic_by_id(topic).map_or(&[][..], |topic| &topic.partitions);
         let ids = (0..).zip(partitions).map(move |(index, _)| PartitionId { topic, index });
-        ids.filter(move |id| Redundancy::replicas_left(image, *id) < factor)
+        let listed = |id| image.group_of(id).map_or(0, |group| image.voters(group).len());
+        ids.filter(move |id| {
+            factor > 0 && Redundancy::replicas_left(image, *id) < factor.max(listed(*id))
+        })
     }
 
     /// The number of replicas that a partition can still count on.

@@ -4,6 +4,7 @@
 //! file, so that a new field does not compile until it is stored or declared volatile or derived.
 //! The golden tests check that the effect of every record survives a snapshot.
 
+use crate::balancer_state::BalancerRecord;
 use crate::capacity::CapacityRecord;
 use crate::drives::DriveRecord;
 use crate::format_version::FormatVersion;
@@ -55,6 +56,7 @@ pub(crate) fn records_around_topics(image: &Image) -> (Vec<MetadataRecord>, Vec<
         unclean,
         balancer,
         redundancy,
+        lagging,
         links,
         configs,
         security,
@@ -98,14 +100,16 @@ pub(crate) fn records_around_topics(image: &Image) -> (Vec<MetadataRecord>, Vec<
     before.extend(deleted_topics.to_record());
     for (group, view) in groups {
         // Leadership is volatile, and the shard is local to this node.
-        let RaftGroupView { voters, leader: _, term: _, isr: _, shard: _ } = view;
+        let RaftGroupView { voters, first_leader, leader: _, term: _, isr: _, shard: _ } = view;
         before.push(MetadataRecord::CreateRaftGroup { group: *group, voters: voters.to_vec() });
+        before.extend(first_leader.map(|node| BalancerRecord::first_leader(*group, node)));
     }
 
     let mut after = reassignments.to_records();
     after.extend(unclean.to_records(image));
     after.extend(balancer.to_records());
     after.extend(redundancy.to_records());
+    after.extend(lagging.to_records());
     after.extend(links.to_records().map(MetadataRecord::Link));
     after.extend(configs.to_records());
     if !runtime::Mutant::SecurityNotInSnapshot.is_on() {

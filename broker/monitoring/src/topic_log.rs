@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 
 use config::KeyType;
 use context::excerpt;
-use metadata::{ConfigResource, Image, ImageDelta, NodeId, PartitionId, Topic};
-use tracing::info;
+use metadata::{ConfigResource, Image, ImageDelta, NodeId, PartitionId, Racks, Topic};
+use tracing::{info, warn};
 
 type Configs = BTreeMap<String, String>;
 
@@ -38,11 +38,41 @@ pub(crate) fn log_changes(delta: &ImageDelta<'_>) {
             (None, None) => {}
         }
     }
+    warn_of_rack_majorities(delta);
     delta.configs.iter().for_each(|resource| log_config_change(delta, resource));
     delta.reassignments.iter().for_each(|id| log_reassignment(delta, *id, &mut lines));
     if let more @ 1.. = lines.0.saturating_sub(REASSIGNMENT_LINES_MAX) {
         let in_progress = delta.image.reassignments.len();
         info!(more, in_progress, "more reassignments started, completed or were cancelled");
+    }
+}
+
+/// Warns of the partitions that are created or reassigned with a majority in one rack.
+fn warn_of_rack_majorities(delta: &ImageDelta<'_>) {
+    if delta.topics.is_empty() {
+        return;
+    }
+
+    let image = delta.image;
+    let racks = Racks::of(image);
+    let mut exposed = delta.topics.iter().flat_map(|change| {
+        let racks = &racks;
+        change.changed_records().filter_map(move |(partition, ..)| {
+            let replicas =
+                image.voters(image.group_of(PartitionId { topic: change.id, index: partition })?);
+            Some((&*change.after?.name, partition, racks.majority_rack(replicas)?))
+        })
+    });
+    if let Some((topic, partition, rack)) = exposed.next() {
+        let more = exposed.count();
+        warn!(
+            topic,
+            partition,
+            rack,
+            more,
+            "a partition has a majority of its replicas in one rack, and goes offline with it; \
+             `millrace cluster balance` repairs that"
+        );
     }
 }
 

@@ -8,7 +8,7 @@ use metadata::METADATA_SHARD;
 use replica::Hook;
 use runtime::task::{self, Class};
 
-use crate::catch_up::{CatchUp, PagedCalls, SnapshotOffers, StateSource};
+use crate::catch_up::{CatchUp, LaggingCopier, PagedCalls, SnapshotOffers, StateSource};
 use crate::copy::{Copier, CopySource, CopyThrottle, PartitionCopier, RemoteLogSource};
 use crate::corrupt_records::CorruptionMonitor;
 use crate::drives::{DriveContents, DriveFailures, Leftovers, Refill, Relocator};
@@ -36,6 +36,7 @@ pub struct Recovery {
     requests: Option<Rc<RequestFiles>>,
     offers: Rc<SnapshotOffers>,
     adding: Rc<AddingReplicas>,
+    lagging: Rc<LaggingCopier>,
     announcer: Rc<OfflineAnnouncer>,
     drive_failures: Rc<DriveFailures>,
     /// Keeps alive the parts that only events and peer calls reach.
@@ -57,6 +58,8 @@ impl Recovery {
         let partition_copier =
             PartitionCopier::new(replicas, &copier, &throttle, &offers, &offline, &repairer);
         let adding = AddingReplicas::new(cluster, &partition_copier, &paged);
+        let catch_up = CatchUp::new(cluster, &offers, &partition_copier, &paged);
+        let lagging = LaggingCopier::new(cluster, &catch_up, &partition_copier);
         let announcer = OfflineAnnouncer::new(cluster);
         let unused_spills = UnusedSpills::new(replicas);
         let leftovers = Leftovers::new(replicas, &unused_spills);
@@ -70,7 +73,7 @@ impl Recovery {
                 LostRangeMonitor::new(replicas, &repairer),
                 CorruptionMonitor::new(replicas, &repairer),
                 StateSource::new(cluster),
-                CatchUp::new(cluster, &offers, &partition_copier, &paged),
+                catch_up,
                 SealResponder::new(
                     cluster,
                     &adding,
@@ -99,6 +102,7 @@ impl Recovery {
             leftovers,
             offers,
             adding,
+            lagging,
             announcer,
         }
     }
@@ -108,6 +112,7 @@ impl Recovery {
     pub fn start_cluster_tasks(&self) {
         task::spawn(Class::Latency, self.offers.clone().run_count_loop()).detach();
         spawn_recovery(self.adding.clone().run_copy_loop());
+        spawn_recovery(self.lagging.clone().run_copy_loop());
         self.announcer.start();
         if let Some(requests) = self.requests.clone() {
             task::spawn(Class::Background, requests.run_request_loop()).detach();

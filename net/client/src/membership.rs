@@ -34,8 +34,18 @@ pub struct Voter {
 }
 
 impl Client {
-    /// Every node that is registered, alive or not, by id.
-    pub fn registered_nodes(&mut self) -> Result<Vec<Registered>, ClientError> {
+    /// The rack of every broker that is registered, alive or not, by id.
+    pub fn broker_racks(&mut self) -> Result<Vec<(i32, Option<String>)>, ClientError> {
+        let brokers = self.describe_brokers()?.brokers.into_iter();
+        let mut racks =
+            Vec::from_iter(brokers.map(|it| (it.broker_id.0, it.rack.map(|it| it.to_string()))));
+        racks.sort();
+        Ok(racks)
+    }
+
+    fn describe_brokers(
+        &mut self,
+    ) -> Result<protocol::messages::DescribeClusterResponse, ClientError> {
         let request = DescribeClusterRequest::default()
             .with_endpoint_type(BROKERS)
             .with_include_fenced_brokers(true);
@@ -43,6 +53,12 @@ impl Client {
         let message = response.error_message.as_ref().map(ToString::to_string);
         let what = || "describe the cluster".to_owned();
         ClientError::check(what, response.error_code, message.as_deref())?;
+        Ok(response)
+    }
+
+    /// Every node that is registered, alive or not, by id.
+    pub fn registered_nodes(&mut self) -> Result<Vec<Registered>, ClientError> {
+        let response = self.describe_brokers()?;
         let node = |id, fenced: bool| Registered { id, alive: !fenced };
         let mut nodes: Vec<Registered> = response
             .brokers

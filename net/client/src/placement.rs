@@ -131,9 +131,8 @@ impl Client {
         let mut request = AlterPartitionReassignmentsRequest::default()
             .with_timeout_ms(TIMEOUT_MS)
             .with_topics(topics.collect());
-        if !shards.is_empty() {
-            protocol::balancing::set_shards(&mut request, shards);
-        }
+        // Even without shards, the field makes the first replica the leader.
+        protocol::balancing::set_shards(&mut request, shards);
         let response = self.any()?.call(&request)?;
         let text = |message: &Option<StrBytes>| message.as_ref().map(ToString::to_string);
         let what = || "change replicas".to_owned();

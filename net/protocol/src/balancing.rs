@@ -2,7 +2,7 @@
 //!
 //! | message | content of the field |
 //! |---|---|
-//! | AlterPartitionReassignments request | a compact array with the shard (int16) of each partition, in request order |
+//! | AlterPartitionReassignments request | a compact array with the shard (int16) of each partition, in request order; it may be empty |
 //! | ListPartitionReassignments request | a [`Query`] (int8) |
 //! | ListPartitionReassignments response | the result of the query, as JSON |
 //!
@@ -73,4 +73,10 @@ pub fn shards(request: &AlterPartitionReassignmentsRequest) -> Result<Vec<i16>, 
     let Some(field) = request.unknown_tagged_fields.get(&TAG) else { return Ok(Vec::new()) };
     let mut reader = Reader::new(field);
     (0..reader.array_len(true)?).map(|_| reader.i16()).collect()
+}
+
+/// Whether the request has the field, as those of Millrace's own client do. The first replica of
+/// each target is then to lead, even if leaders are not rebalanced automatically.
+pub fn first_leads(request: &AlterPartitionReassignmentsRequest) -> bool {
+    request.unknown_tagged_fields.contains_key(&TAG)
 }

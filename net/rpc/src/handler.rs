@@ -69,6 +69,11 @@ pub trait Handler: 'static {
         true
     }
 
+    /// A connection failed because `node` has another data directory than the one on record.
+    fn has_other_directory(&self, node: i32) {
+        let _ = node;
+    }
+
     /// A peer has rejected an outbound connection; [`Handler::unreachable`] follows.
     fn rejected(&self, by: PeerId, rejection: Rejection) {
         let _ = (by, rejection);

@@ -68,7 +68,11 @@ pub(crate) async fn initiate_handshake(
     stream.write_all(&mut vec![Bytes::copy_from_slice(&hello.encode()[sent_bytes..])]).await?;
     let reply = read_block::<HELLO_BYTES>(&stream, &mut leftover).await?;
     let reply = Reply::decode(&reply).map_err(CloseReason::Rejected)?;
-    reply.validate(&hello, shared.directory(wanted_node)).map_err(CloseReason::Rejected)?;
+    let verdict = reply.validate(&hello, shared.directory(wanted_node));
+    if matches!(verdict, Err(Rejection::OtherDirectory)) {
+        shared.handler.has_other_directory(wanted_node);
+    }
+    verdict.map_err(CloseReason::Rejected)?;
     Ok(Connected { stream, leftover, reply })
 }
 
@@ -114,6 +118,9 @@ pub(crate) async fn greet(
             && !shared.handler.admits(hello.identity.peer.node, hello.identity.directory)
         {
             return Err(Rejection::Expelled);
+        }
+        if verdict == Err(Rejection::UsedNodeId) {
+            shared.handler.has_other_directory(hello.identity.peer.node);
         }
         verdict.map(|_| hello)
     });

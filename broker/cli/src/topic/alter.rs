@@ -123,7 +123,7 @@ fn alter(client: &mut Client, args: &Args, validate_only: bool) -> Result<()> {
 fn replication_steps(client: &mut Client, args: &Args) -> Result<Option<Vec<plan::Step>>> {
     let Some(replication) = args.replication else { return Ok(None) };
     cluster::ensure_no_reassignments(client)?;
-    let (nodes, assigned) = (client.live_nodes()?, client.assignments()?);
+    let (nodes, assigned) = (crate::Brokers::fetch(client)?, client.assignments()?);
     let maintenance = InMaintenance::fetch(client)?;
     let mut steps = Vec::new();
     args.topic.try_each(|topic| {

@@ -47,6 +47,8 @@ pub struct Peers {
     pub(super) images: Images,
     pub(super) connections: OnceCell<Rc<rpc::Peers>>,
     pub(super) security: OnceCell<Rc<dyn rpc::Security>>,
+    /// The views of nodes that are newer than the image.
+    pub(super) sightings: RefCell<BTreeMap<metadata::NodeId, super::Sighting>>,
     calls: RefCell<CallHandlers>,
     messages: RefCell<BTreeMap<u16, Receive>>,
 }
@@ -58,6 +60,7 @@ impl Peers {
             images: images.clone(),
             connections: OnceCell::new(),
             security: OnceCell::new(),
+            sightings: RefCell::default(),
             calls: RefCell::default(),
             messages: RefCell::default(),
         })

@@ -3,15 +3,14 @@
 //! A call or Raft message goes straight to the shard that hosts the group on the other node, so two
 //! replicas use one connection between the two cores that own them.
 
-use std::collections::BTreeMap;
 use std::rc::Rc;
 
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
-use context::{ImageSubscriber, Sharded};
+use context::Sharded;
 use metadata::{
-    Image, ImageDelta, METADATA_GROUP, METADATA_SHARD, NodeId, PartitionId, PartitionPlacement,
-    Peering, RaftGroupId, hosting_shard,
+    METADATA_GROUP, METADATA_SHARD, NodeId, PartitionId, PartitionPlacement, RaftGroupId,
+    hosting_shard,
 };
 use rpc::{Handler, NodeAddress, PeerId};
 use runtime::net::TcpListener;
@@ -75,24 +74,12 @@ impl Peers {
         replicas
     }
 
-    /// Sets the missing addresses of the nodes in an image that is not published.
-    pub fn add_unknown_nodes(&self, image: &Image) {
-        let Some(connections) = self.connections() else { return };
-        for (id, node) in image.nodes.iter().filter(|(id, _)| **id != image.node) {
-            if let Some(peering) = &node.peering
-                && connections.node_state(id.0).is_none()
-            {
-                connections.set_node(id.0, address_of(peering));
-            }
-        }
-    }
-
-    /// Starts to accept connections. `known` has the nodes of the local metadata log.
+    /// Starts to accept connections, from the configured voters and the nodes learnt so far.
     pub(crate) fn listen(
         self: &Rc<Self>,
         handler: Rc<dyn Handler>,
-        mut known: BTreeMap<NodeId, NodeAddress>,
     ) -> Result<Rc<rpc::Peers>, String> {
+        let mut known = self.learnt_nodes();
         let node = &self.shard.node;
         let connections = Rc::new(rpc::Peers::new(self.options(), handler));
         if let Some(security) = self.security.get() {
@@ -169,41 +156,6 @@ impl Peers {
     }
 }
 
-/// Follows the addresses of the nodes.
-impl ImageSubscriber for Peers {
-    fn image_installed(self: Rc<Self>, delta: &ImageDelta<'_>) {
-        let Some(connections) = self.connections().filter(|_| delta.nodes_changed()) else {
-            return;
-        };
-        let (before, image) = (delta.before, delta.image);
-        for (id, node) in image.nodes.iter().filter(|(id, _)| **id != image.node) {
-            let Some(peering) = &node.peering else { continue };
-            let known = before.nodes.get(id).and_then(|node| node.peering.as_ref());
-            if known.is_none_or(|known| {
-                known.peer != peering.peer || known.directory != peering.directory
-            }) {
-                connections.set_node(id.0, address_of(peering));
-            }
-        }
-        for id in before.nodes.keys().filter(|id| !image.nodes.contains_key(*id)) {
-            connections.remove_node(id.0);
-        }
-        // A starting node takes addresses from its checkpoint and its log, which no image may show.
-        let is_unseen = |id: &NodeId| !before.knows_node(*id) && !image.nodes.contains_key(id);
-        for (id, removed) in image.removed.iter().filter(|(id, _)| is_unseen(id)) {
-            let directory = connections.node_state(id.0).and_then(|it| it.address.directory);
-            if removed.node.peering.as_ref().is_some_and(|it| Some(it.directory.0) == directory) {
-                connections.remove_node(id.0);
-            }
-        }
-    }
-}
-
-pub(crate) fn address_of(peering: &Peering) -> NodeAddress {
-    let (host, port) = (peering.peer.0.to_string(), peering.peer.1);
-    NodeAddress { host, port, directory: Some(peering.directory.0) }
-}
-
 /// The 16-byte form of a cluster id; Kafka allows any string as an id.
 fn cluster_bytes(id: &str) -> Option<[u8; 16]> {
     if id.is_empty() {
@@ -221,6 +173,3 @@ fn cluster_bytes(id: &str) -> Option<[u8; 16]> {
     }
     Some(folded)
 }
-
-#[cfg(test)]
-mod tests;

@@ -5,13 +5,15 @@
 //! | file | job |
 //! |---|---|
 //! | `calls.rs` | [`Peers`]: sends calls and messages, and dispatches them to the registered parts |
-//! | `connections.rs` | the listener, the addresses of the nodes, and which shard to call |
+//! | `connections.rs` | the listener, and which shard to call |
+//! | `members.rs` | the addresses and data directories of the nodes |
 //! | `payload.rs` | the types of calls and messages, and their encoding |
 
 mod calls;
 mod connections;
+mod members;
 mod payload;
 
 pub use calls::Peers;
-pub(crate) use connections::address_of;
+pub(crate) use members::Sighting;
 pub use payload::{Extended, Payload, PeerCall, PeerMessage, RawBytes};

@@ -5,10 +5,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
+use std::sync::Arc;
 use std::time::Duration;
 
 use context::{Images, ShardContext};
-use controller::reassignment::{Decision, End, Rounds, Step, commit, confirmed_by_all};
+use controller::reassignment::{
+    Decision, End, Rounds, Step, absent_replicas, commit_without_absent, confirmed_by_all,
+};
 use metadata::{Image, PartitionId, ReassignmentState};
 use runtime::task::{self, Class};
 use runtime::time::{Instant, sleep};
@@ -76,16 +79,16 @@ impl ReassignmentDriver {
     }
 
     /// Returns whether the round committed a step.
-    async fn drive_reassignments(&self, image: &Image, rounds: &mut Rounds) -> bool {
+    async fn drive_reassignments(&self, image: &Arc<Image>, rounds: &mut Rounds) -> bool {
         let round = rounds.begin(image, Instant::now());
         let complete = self.ask_complete(image, &round.sealed, round.time_limit).await;
         let completed_at = Instant::now();
         let near = self.ask_near(image, &round.copying).await;
         let steps = rounds.decide(image, &round, &complete, completed_at, &near);
-        !steps.is_empty() && self.commit_steps(steps).await
+        !steps.is_empty() && self.commit_steps(image.clone(), steps).await
     }
 
-    async fn commit_steps(&self, steps: Vec<Decision>) -> bool {
+    async fn commit_steps(&self, polled: Arc<Image>, steps: Vec<Decision>) -> bool {
         for (id, of, step) in &steps {
             match step {
                 Step::Redirect => tracing::info!(
@@ -98,7 +101,7 @@ impl ReassignmentDriver {
                 step => tracing::debug!(partition = ?id, ?step, "reassignment advances"),
             }
         }
-        let change = move |image: &Image| commit(image, &steps);
+        let change = move |image: &Image| commit_without_absent(image, &polled, steps);
         let committed = self.writer.change_metadata(change).await;
         committed.unwrap_or_else(|error| {
             tracing::debug!(%error, "failed to commit reassignment steps");
@@ -174,7 +177,8 @@ impl ReassignmentDriver {
         ended.iter().map(end).filter(|(id, _)| complete.contains(id)).collect()
     }
 
-    /// Groups the requests by the shards that host the replicas of the new groups.
+    /// Groups the requests by the shards that host the replicas of the new groups, unless those are
+    /// absent.
     fn by_target<T: Clone>(
         &self,
         image: &Image,
@@ -183,7 +187,8 @@ impl ReassignmentDriver {
         let mut by_host: BTreeMap<Host, Vec<(ReassignmentRef, T)>> = BTreeMap::new();
         for (reassignment, what) in asked {
             let Some(of) = image.reassignment_of(reassignment.partition()) else { continue };
-            for node in image.voters(of.to) {
+            let absent = absent_replicas(image, reassignment.partition());
+            for node in image.voters(of.to).iter().filter(|node| !absent.contains(node)) {
                 if let Some(host) = host_of(image, *node, of.to) {
                     let of_host = by_host.entry(host).or_default();
                     of_host.push((*reassignment, what.clone()));

@@ -14,9 +14,10 @@
 //!    the group therefore rejects batches, too. The batches committed before the barrier are final
 //!    and define the partition's end offset.
 //! 3. **Complete**: every replica of the new group copies the partition up to exactly that offset,
-//!    with its producer state and log start offset, and makes it durable with a checkpoint. As in
-//!    Kafka, all replicas are required: an offline one blocks the reassignment. If this step takes
-//!    too long, the partition is unsealed and accepts writes in its old group.
+//!    with its producer state and log start offset, and makes it durable with a checkpoint. If this
+//!    step takes too long, the partition is unsealed and accepts writes in its old group. A replica
+//!    that stays and whose node is away is left out (`controller::reassignment::absent_replicas`),
+//!    and copies the rest when it returns.
 //! 4. **Adopt**: `FinishReassignment` names the new group and a leader epoch base above every epoch that
 //!    the old group can have published. From this entry on, the partition belongs to the new group.
 //!    Its leader writes the entry's index to the group's log before the first batch

@@ -230,10 +230,11 @@ fn an_obsolete_learner_is_not_removed_between_the_validation_and_the_commit_of_a
         let (seen, term) = (leader.status().last_index.0, leader.status().term.0);
         writer.applied().apply(seen, term, &remove.into());
         let change = writer.applied().lock().await;
-        voters.remove_obsolete_learners(&writer.latest());
+        let mut removal = std::pin::pin!(voters.remove_obsolete_learner());
+        assert!(futures_util::FutureExt::now_or_never(&mut removal).is_none());
         assert_eq!(leader.status().last_index.0, seen);
         drop(change);
-        voters.remove_obsolete_learners(&writer.latest());
+        removal.await;
         assert_eq!(leader.status().last_index.0, seen + 1);
     });
 }

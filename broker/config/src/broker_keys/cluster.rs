@@ -31,7 +31,7 @@ pub(super) const KEYS: &[Key] = &[
     int("broker.heartbeat.interval.ms", V1).default("2000")
         .applied("Maximum time between a node's heartbeats to the leader of the metadata group; Millrace sends one at least every 500 ms."),
     int("broker.session.timeout.ms", V1).default("9000")
-        .applied("A node that sends no heartbeat for this long is fenced: it is hidden from clients and gets no new replicas."),
+        .applied("A node that sends no heartbeat for this long is fenced: it is hidden from clients and leads no new partition."),
     list("controller.listener.names", V1).required().high()
         .applied("Listeners that Kafka reserves for controllers. The first one carries the traffic between nodes; a node configured without voters or bootstrap servers opens no socket for them."),
     long("controller.performance.sample.period.ms", V1).default("60000").valid(AtLeast(100)).internal()

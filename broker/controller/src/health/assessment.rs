@@ -76,6 +76,7 @@ pub fn assess(image: &Image, mut size: QuorumSize, mut survey: Survey) -> Report
     warnings.extend(intent::unfinished_restores(image));
     warnings.extend(intent::pending_classes(image));
     warnings.extend(intent::two_replicas(image));
+    warnings.extend(intent::rack_majorities(image));
     let spares = candidates.iter().copied().filter(|node| !survey.voters.contains(node));
     let spare = spares.min_by_key(|node| image.is_in_maintenance(*node));
     let reinstall = intent::reinstall(image, survey.missing_seed);

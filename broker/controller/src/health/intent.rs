@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use metadata::{Image, MirrorWriter, NodeId, Redundancy, class_of};
+use metadata::{Image, MirrorWriter, NodeId, Racks, Redundancy, class_of};
 
 use super::names::topic_order;
 use super::report::{Finding, Step, examples, named};
@@ -97,6 +97,26 @@ pub(super) fn two_replicas(image: &Image) -> Option<Finding> {
         "{}; a partition needs a majority of its replicas, so these go offline when either node \
          stops; with three brokers, run `millrace topic alter {} --replication 3`",
         finding.message, finding.affected[0]
+    );
+    Some(Finding { message, ..finding })
+}
+
+/// The partitions that would go offline with one rack, although the racks allow better.
+pub(super) fn rack_majorities(image: &Image) -> Option<Finding> {
+    let racks = Racks::of(image);
+    let exposed = image.groups.iter().filter(|(_, it)| racks.majority_rack(&it.voters).is_some());
+    let ids = exposed.flat_map(|(group, _)| image.partitions().of(*group));
+    let mut partitions =
+        Vec::from_iter(ids.filter_map(|id| Some((&*image.topic_by_id(id.topic)?.name, id.index))));
+    partitions.sort_by_key(|(topic, index)| (topic_order(topic), *index));
+
+    let affected = partitions.iter().map(|(topic, index)| format!("{topic}-{index}")).collect();
+    let title = "partitions with a majority of their replicas in one rack";
+    let finding = Finding::listing("rack-majority", title, affected)?;
+    // Like `two_replicas`, it has no step.
+    let message = format!(
+        "{}; they go offline with that rack; when all nodes are up, run `millrace cluster balance`",
+        finding.message
     );
     Some(Finding { message, ..finding })
 }

@@ -9,6 +9,7 @@ use std::time::Duration;
 use metadata::{Image, PartitionId, Placer, ReassignmentState};
 use runtime::time::Instant;
 
+use super::absent::absent_replicas;
 use super::seals::Seals;
 use super::steps::{self, End, Seen, Step};
 use crate::Change;
@@ -134,9 +135,9 @@ pub fn commit(image: &Image, decisions: &[Decision]) -> Change<bool> {
     Change { response: !records.is_empty(), records }
 }
 
-/// The partitions that every voter of the new group confirmed. A voter that was not asked because
-/// it is no longer registered has not confirmed. Each response comes with the partitions that it is
-/// about.
+/// The partitions that every voter of the new group confirmed, except the [`absent_replicas`], which
+/// must not be asked. A voter that was not asked because it is no longer registered has not
+/// confirmed. Each response comes with the partitions that it is about.
 pub fn confirmed_by_all(
     image: &Image,
     responses: impl Iterator<Item = (Vec<PartitionId>, Option<Vec<bool>>)>,
@@ -149,8 +150,11 @@ pub fn confirmed_by_all(
             *yes.entry(*id).or_default() += 1;
         }
     }
-    let voters = |id: &PartitionId| image.reassignment_of(*id).map(|of| image.voters(of.to).len());
-    yes.into_iter().filter(|(id, count)| voters(id) == Some(*count)).map(|(id, _)| id).collect()
+    let needed = |id: &PartitionId| {
+        let voters = image.voters(image.reassignment_of(*id)?.to);
+        Some(voters.len() - absent_replicas(image, *id).len())
+    };
+    yes.into_iter().filter(|(id, count)| needed(id) == Some(*count)).map(|(id, _)| id).collect()
 }
 
 #[cfg(test)]

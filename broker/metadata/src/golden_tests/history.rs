@@ -24,6 +24,7 @@ pub(super) fn history() -> Vec<(MetadataRecord, Vec<u8>)> {
     history.extend(unclean_elections().into_iter().map(owned));
     history.extend(deletion_after_uploads().into_iter().map(owned));
     history.extend(lost_nodes().into_iter().map(owned));
+    history.extend(absent_replicas().into_iter().map(owned));
     history
 }
 
@@ -217,5 +218,19 @@ fn lost_nodes() -> Vec<Golden> {
         recovered(),
         delete_topic(),
         (Unclean(UncleanRecord::OffsetsRestored { index: 2 }), b"\x0e\x01\x1e\x06\x04"),
+    ]
+}
+
+#[rustfmt::skip]
+fn absent_replicas() -> Vec<Golden> {
+    let lagging = |is_lagging| RedundancyRecord::lagging(PartitionId { topic: TOPIC, index: 0 }, NODE, is_lagging);
+    vec![
+        (FinalizeFormat { version: FormatVersion::V15 }, b"\x0f\x01\x13\x0f"),
+        (BalancerRecord::first_leader(GROUP, NODE), b"\x0f\x01\x18\x04\x07\x06"),
+        create_topic(),
+        (lagging(true), b"\x0f\x01\x1c\x02TTTTTTTTTTTTTTTT\x00\x06\x01"),
+        (lagging(false), b"\x0f\x01\x1c\x02TTTTTTTTTTTTTTTT\x00\x06\x00"),
+        (lagging(true), b"\x0f\x01\x1c\x02TTTTTTTTTTTTTTTT\x00\x06\x01"),
+        delete_topic(),
     ]
 }

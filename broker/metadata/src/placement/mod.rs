@@ -9,6 +9,7 @@
 //! (`group_class.rs`).
 
 mod placer;
+mod racks;
 mod raise;
 mod replica_lists;
 mod shard_counts;
@@ -17,6 +18,7 @@ mod shard_plan;
 mod tests;
 
 pub use placer::{Placer, left_over_groups, place_partitions};
+pub use racks::Racks;
 pub use raise::raise_replication;
 pub use replica_lists::replica_lists;
 pub use shard_plan::{PlannedHandover, plan_handovers};

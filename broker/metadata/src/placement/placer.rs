@@ -14,6 +14,7 @@ use raft_group::{EpochBase, Term};
 
 use super::replica_lists::{replica_lists, suitable_lists};
 use super::shard_counts::ShardCounts;
+use crate::balancer_state::BalancerRecord;
 use crate::group_class::{class_of, numbered_after};
 use crate::ids::{METADATA_GROUP, NodeId, PartitionId, RaftGroupId, TopicId};
 use crate::image::{Image, Topic, hosting_shard};
@@ -39,6 +40,8 @@ pub struct Placer<'a> {
     /// The counts of earlier topics, to which a request may return any number of times.
     of_other_topics: BTreeMap<TopicId, ShardCounts>,
     created: Vec<MetadataRecord>,
+    /// The first leaders of the groups that this change creates.
+    first_leaders: BTreeMap<RaftGroupId, NodeId>,
     /// The automatic replica lists of each replication factor.
     lists: BTreeMap<usize, Lists>,
     /// The replication factors whose groups have been created.
@@ -63,6 +66,7 @@ impl<'a> Placer<'a> {
             of_topic: ShardCounts::default(),
             of_other_topics: BTreeMap::new(),
             created: Vec::new(),
+            first_leaders: BTreeMap::new(),
             lists: BTreeMap::new(),
             prepared: BTreeSet::new(),
             class: TopicClass::Standard,
@@ -159,16 +163,28 @@ impl<'a> Placer<'a> {
         self.place_beside(from, nodes, class, |_| true)
     }
 
-    /// Like [`Placer::place_reassignment`], for a group that the first of `nodes` leads now, or a
-    /// new one. No other partition then has to change its leader.
-    pub fn place_under_first(
+    /// Like [`Placer::place_reassignment`], for a group that `leader` leads now, or a new one. No
+    /// other partition then has to change its leader. Before format version 15, `leader` must be the
+    /// first of `nodes`.
+    pub fn place_under(
         &mut self,
         from: RaftGroupId,
         nodes: &[NodeId],
+        leader: NodeId,
     ) -> Option<RaftGroupId> {
-        let (groups, first) = (&self.image.groups, nodes.first().copied());
-        let fits = |id| groups.get(&id).is_none_or(|it| it.leader == first);
-        self.place_beside(from, nodes, class_of(from), fits)
+        let image = self.image;
+        let first_leaders = self.first_leaders.clone();
+        let fits = |id| match image.groups.get(&id) {
+            Some(group) => group.leader == Some(leader),
+            None => first_leaders.get(&id).is_none_or(|first| *first == leader),
+        };
+        let group = self.place_beside(from, nodes, class_of(from), fits)?;
+
+        if self.first_leaders.get(&group).is_some_and(|first| *first != leader) {
+            self.first_leaders.insert(group, leader);
+            self.created.push(BalancerRecord::first_leader(group, leader));
+        }
+        Some(group)
     }
 
     fn place_beside(
@@ -323,6 +339,7 @@ impl<'a> Placer<'a> {
     fn create(&mut self, group: RaftGroupId, voters: &[NodeId]) {
         self.newest.insert(class_of(group), group);
         self.created.push(MetadataRecord::CreateRaftGroup { group, voters: voters.to_vec() });
+        self.first_leaders.insert(group, voters[0]);
         self.groups.entry(voters.into()).or_default().insert(group, 0);
     }
 

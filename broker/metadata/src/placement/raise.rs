@@ -16,7 +16,12 @@ pub fn raise_replication(
     factor: usize,
     mut has_room: impl FnMut(Vec<NodeId>) -> bool,
 ) -> Option<Vec<MetadataRecord>> {
-    let (mut records, targets) = place_partitions(image, partitions.len(), factor)?;
+    // A missing replica does not wait for a node that is away, even at the cost of a rack.
+    let mut present = image.clone();
+    for (node, _) in image.brokers().filter(|(_, node)| node.fenced) {
+        present.nodes.remove(node);
+    }
+    let (mut records, targets) = place_partitions(&present, partitions.len(), factor)?;
     let mut planned = image.clone();
     planned.apply_all(&records).ok()?;
     let mut placer = Placer::new(&planned);
@@ -33,9 +38,6 @@ pub fn raise_replication(
         let (target, count) = places.max_by_key(|(group, _)| kept(**group))?;
         *count -= 1;
         let replicas = planned.voters(*target);
-        if !replicas.iter().all(|node| image.is_live(*node)) {
-            return None;
-        }
         let added = replicas.iter().copied().filter(|node| !image.voters(from).contains(node));
         if has_room(added.collect()) {
             let (PartitionId { topic, index }, to) =

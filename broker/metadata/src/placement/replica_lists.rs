@@ -1,35 +1,42 @@
 //! The replica lists that automatic placement uses.
 //!
-//! For a replication factor, each live node leads one list. Each further node of a list comes from
-//! the rack that the list uses least, so one rack holds a majority only if there are too few other
-//! racks. Fenced nodes come last, never first, and only if there are too few live ones; live nodes
-//! must be a majority, or the group could not commit. Maintenance and pins change no list; they
-//! select among the lists, and pins also reorder them.
+//! For a replication factor, each live node leads one list, and `racks.rs` chooses the further nodes.
+//! A list gets a fenced node only if there are too few live ones, or if the live ones would put a
+//! majority into one rack. Fenced nodes come last, and live nodes are a majority, or the group could
+//! not commit. Maintenance and pins change no list; they select among the lists, and pins also
+//! reorder them.
 
 use std::collections::BTreeMap;
 
+use super::racks::Racks;
 use crate::ids::NodeId;
 use crate::image::Image;
 
 /// The replica lists of `replicas` nodes, one starting with each live node; none if there are too
-/// few nodes. Each further node comes from the rack that the list uses least; ties go to the next
-/// node around the ring.
+/// few nodes. Among equal nodes, the next around the ring is chosen.
 pub fn replica_lists(image: &Image, replicas: usize) -> Vec<Vec<NodeId>> {
-    let (live, fenced) = (ring(image, false), ring(image, true));
-    let from_live = replicas.min(live.len());
-    if 2 * from_live <= replicas || replicas > live.len() + fenced.len() {
+    let live = ring(image, false);
+    let fenced = ring(image, true);
+    let fenced_max = fenced.len().min(replicas.saturating_sub(1) / 2);
+    if replicas == 0 || replicas > live.len() + fenced_max {
         return Vec::new();
     }
-    let rack = |id: &NodeId| image.nodes[id].rack.as_deref();
+
+    let racks = Racks::of(image);
     let list_from = |first: usize| {
         let mut list = vec![live[first]];
         while list.len() < replicas {
-            let ring = if list.len() < from_live { &live } else { &fenced };
-            let around = (0..ring.len()).map(|step| ring[(first + step) % ring.len()]);
-            let of_its_rack = |id: &NodeId| list.iter().filter(|at| rack(at) == rack(id)).count();
-            let next = around.filter(|id| !list.contains(id)).min_by_key(of_its_rack);
+            let choose = |ring: &[NodeId]| {
+                let around = (0..ring.len()).map(|step| ring[(first + step) % ring.len()]);
+                racks.choose(&list, around, |_| ())
+            };
+            let may_be_fenced = list.iter().filter(|it| image.is_fenced(**it)).count() < fenced_max;
+            let candidates = [choose(&live), choose(&fenced).filter(|_| may_be_fenced)];
+            let breaks_rule = |node: &NodeId| racks.breaks_rule(*node, &list, replicas);
+            let next = candidates.into_iter().flatten().min_by_key(breaks_rule);
             list.push(next.expect("there are enough nodes"));
         }
+        list.sort_by_key(|node| image.is_fenced(*node));
         list
     };
     (0..live.len()).map(list_from).collect()

@@ -5,7 +5,7 @@ use std::rc::Rc;
 use api::KafkaService;
 use config::{NodeConfig, SocketListener};
 use context::{ListenError, MemoryBudget, MemoryShare, NodeContext, Sharded, addresses};
-use futures_util::future::join_all;
+use futures_util::future::{join, join_all};
 use runtime::net::{PortClaim, UnixListener};
 use runtime::task::{self, Class};
 use server::{Listener, Options, Server};
@@ -142,12 +142,10 @@ impl Shard {
         if let Some(running) = running {
             let timeout = self.node.config.stop_timeout;
             // The coordinators' pending appends may be blocked by a full disk.
-            let close = futures_util::future::join(
-                self.groups.clone().close(),
-                self.transactions.coordinators.clone().close(),
-            );
+            let close =
+                join(self.groups.clone().close(), self.transactions.coordinators.clone().close());
             let coordinators = runtime::time::timeout(timeout, close);
-            let _ = futures_util::future::join(running.stop(timeout), coordinators).await;
+            let _ = join(running.stop(timeout), coordinators).await;
         }
     }
 }
@@ -193,8 +191,8 @@ async fn drain_http(node: &NodeContext) {
 }
 
 /// Shuts the node down gracefully once `requested` resolves: drains the HTTP ports, transfers
-/// leadership, stops accepting requests, responds to the accepted ones, flushes everything to
-/// segments and ends the shards.
+/// leadership, fences the node, stops accepting requests, responds to the accepted ones, flushes
+/// everything to segments and ends the shards.
 pub fn shut_down_gracefully(shard: &Rc<Shard>, requested: impl Future<Output = ()> + 'static) {
     let shard = shard.clone();
     let stop =
@@ -209,12 +207,8 @@ pub fn shut_down_gracefully(shard: &Rc<Shard>, requested: impl Future<Output = (
                 })
             }))
             .await;
-            join_all(
-                shard
-                    .shards()
-                    .map(|to| shard.on(to, |there| async move { there.stop_serving().await })),
-            )
-            .await;
+            let stopped = shard.shards().map(|to| shard.on(to, Shard::stop_serving));
+            join(join_all(stopped), shard.cluster.liveness.end_session()).await;
             let flushed = join_all(shard.shards().map(|to| {
                 shard.on(to, |there| async move { there.replicas.group_host.stop().await })
             }))

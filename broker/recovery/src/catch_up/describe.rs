@@ -106,8 +106,8 @@ impl StateSource {
         let here = || {
             CallFailure::new(UNAVAILABLE, format!("group {group} is not available on this shard"))
         };
-        let status =
-            self.raft.status(group).filter(|_| !self.leadership.is_held(group)).ok_or_else(here)?;
+        let is_current = !self.leadership.is_held(group) && !image.lags_in(group, image.node);
+        let status = self.raft.status(group).filter(|_| is_current).ok_or_else(here)?;
         let applied = self.backlog.applied(group).unwrap_or_default().max(status.log_start);
         let partitions: Vec<_> =
             self.partitions.owned_in(group).iter().map(|it| PartitionCopy::of(it)).collect();

@@ -17,7 +17,7 @@ use runtime::sync::Semaphore;
 use runtime::task::yield_if_needed;
 use runtime::time::{Instant, sleep, timeout};
 
-use super::describe::{DescribeGroup, SnapshotMetadata};
+use super::describe::{DescribeGroup, GroupState, SnapshotMetadata};
 use super::offers::SnapshotOffers;
 use super::paged::PagedCalls;
 use crate::copy::{CopyError, PartitionCopier, PartitionCopy};
@@ -139,21 +139,38 @@ impl CatchUp {
         if group == METADATA_GROUP {
             return self.copy_metadata(peer, index).await;
         }
-        if !self.checkpointer.is_settled() {
-            // The final checkpoint would release WAL data that its new host shard has not stored
-            // yet.
-            return Err(CopyError::TooEarly);
-        }
-        let Extended(mut state, marks) = self.paged.call(peer, DescribeGroup(group.0)).await?;
-        for (copy, mark) in state.partitions.iter_mut().zip(marks.unwrap_or_default()) {
-            copy.remote = mark;
-        }
+        let state = self.describe_group(peer, group).await?;
         if state.applied < index.0 {
             return Err(CopyError::Invalid(format!(
                 "the source has only applied entries up to {}",
                 state.applied
             )));
         }
+        self.copy_partitions(peer, offer, &state.partitions).await?;
+        if !self.offers.is_urgent() {
+            self.flusher.flush().await?;
+        }
+        self.checkpointer.checkpoint_now().await?;
+        Ok(RaftIndex(state.applied))
+    }
+
+    /// The state of a data group on `peer`, once this shard has the metadata to copy it.
+    pub(super) async fn describe_group(
+        &self,
+        peer: PeerId,
+        group: RaftGroupId,
+    ) -> Result<GroupState, CopyError> {
+        if !self.checkpointer.is_settled() {
+            // The final checkpoint would release WAL data that its new host shard has not stored
+            // yet.
+            return Err(CopyError::TooEarly);
+        }
+
+        let Extended(mut state, marks) = self.paged.call(peer, DescribeGroup(group.0)).await?;
+        for (copy, mark) in state.partitions.iter_mut().zip(marks.unwrap_or_default()) {
+            copy.remote = mark;
+        }
+
         let known = async {
             while self.images.current().index < state.metadata {
                 sleep(Duration::from_millis(20)).await;
@@ -161,12 +178,7 @@ impl CatchUp {
         };
         let known = timeout(METADATA_TIMEOUT, known).await;
         known.map_err(|_| CopyError::Metadata(state.metadata))?;
-        self.copy_partitions(peer, offer, &state.partitions).await?;
-        if !self.offers.is_urgent() {
-            self.flusher.flush().await?;
-        }
-        self.checkpointer.checkpoint_now().await?;
-        Ok(RaftIndex(state.applied))
+        Ok(state)
     }
 
     /// Copies a few partitions at a time. After a failure, those that have begun still complete.
@@ -206,6 +218,15 @@ impl CatchUp {
         if self.has_entries(offer) {
             return Err(CopyError::NotNeeded);
         }
+        self.copy_or_skip(peer, copy).await
+    }
+
+    /// Brings a partition up to its state on `peer`.
+    pub(super) async fn copy_or_skip(
+        &self,
+        peer: PeerId,
+        copy: &PartitionCopy,
+    ) -> Result<(), CopyError> {
         let mut copied = self.copier.copy_partition(peer, copy, false).await;
         if let Err(error) = &copied
             && self.skip_unavailable(peer, copy.id(), copy.end, error).await?

@@ -6,7 +6,8 @@
 //! - For the metadata group, the image as records.
 //! - For a data group, the missing batches of each partition (`copy/partition.rs`).
 //!
-//! A partition reassignment copies the same way (`reassignment/copying.rs`).
+//! A partition reassignment copies the same way (`reassignment/copying.rs`), and so does a replica
+//! that has missed one (`lagging.rs`).
 //!
 //! All copied data is in segments and in a checkpoint before the snapshot is installed in Raft. A
 //! crash in between leaves a replica that is ahead of its Raft log, which is harmless. A shard
@@ -20,6 +21,7 @@
 
 mod describe;
 mod groups;
+mod lagging;
 mod offers;
 mod paged;
 #[cfg(test)]
@@ -27,5 +29,6 @@ mod tests;
 
 pub(crate) use describe::{DescribePartition, StateSource};
 pub(crate) use groups::CatchUp;
+pub(crate) use lagging::LaggingCopier;
 pub(crate) use offers::SnapshotOffers;
 pub(crate) use paged::PagedCalls;

@@ -165,7 +165,7 @@ impl QuorumSurveyor {
         image: &Image,
         lost: &BTreeSet<NodeId>,
     ) -> (Surveys, BTreeMap<i32, String>) {
-        self.peers.add_unknown_nodes(image);
+        self.peers.learn_nodes_of(image);
         let ask = async |node: &NodeId| {
             let call = SurveyMetadata(directories(image, lost));
             let (survey, dir) = self.peers.call(peer(*node), call, SURVEY_TIMEOUT).await??;

@@ -188,11 +188,13 @@ impl SealResponder {
         }
     }
 
-    /// Whether the partition's group is catching up from a snapshot here, or waits for metadata.
+    /// Whether the partition's group is catching up here, or waits for metadata.
     fn is_far_lagging(&self, image: &Image, id: PartitionId) -> bool {
-        image
-            .group_of(id)
-            .is_some_and(|group| self.leadership.is_held(group) || self.offers.of(group).is_some())
+        image.group_of(id).is_some_and(|group| {
+            self.leadership.is_held(group)
+                || self.offers.of(group).is_some()
+                || image.lags_in(group, image.node)
+        })
     }
 
     /// For each partition, whether it is durable here up to its sealed end. Always false until the

@@ -119,7 +119,7 @@ impl UncleanResponder {
         // Nodes that the metadata leader has fenced may still reach this one and lead its group.
         let is_at_rest = self.raft.status(group).is_some_and(|status| {
             status.leadership.leadership == Leadership::Following(None)
-                && self.salvager.has_applied(group)
+                && self.salvager.knows_tail(group)
         });
         if !is_at_rest {
             return Surveyed::Unknown;

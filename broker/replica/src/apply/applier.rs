@@ -11,7 +11,7 @@ use bytes::Bytes;
 use context::{Images, ShardContext};
 use local_store::log::LostRange;
 use local_store::wal::Wal;
-use metadata::{METADATA_GROUP, RaftGroupId};
+use metadata::{Image, METADATA_GROUP, PartitionId, RaftGroupId};
 use partition::cached_bytes;
 use raft_group::{
     Accepted, Apply, CommitNeed, Committed, EntryKind, LeadershipChange, Replicated, SnapshotOffer,
@@ -132,11 +132,14 @@ impl Applier {
         let (mut touched, mut is_complete) = (self.state.touched.take(), true);
         for item in entry::items(payload) {
             let item = item.unwrap_or_else(|e| panic!("{e}: written by another version?"));
-            let applied = self.partitions.get(item.partition).filter(|partition| {
-                (item.memory || !early)
-                    && partition.state.borrow().group() == group
-                    && self.apply_item(partition, item, early)
-            });
+            let base_offset = || match item.kind {
+                ItemKind::Batch => Some(BatchHeader::parse(&item.body).ok()?.base_offset),
+                ItemKind::ColdLog | ItemKind::LogStart => None,
+            };
+            let applied =
+                self.partition_in(group, item.partition, base_offset).filter(|partition| {
+                    (item.memory || !early) && self.apply_item(partition, item, early)
+                });
             is_complete &= applied.is_some();
             if let Some(partition) = applied
                 && !touched.last().is_some_and(|last: &Rc<Partition>| Rc::ptr_eq(last, &partition))
@@ -228,8 +231,8 @@ impl Applier {
     /// Applies the blank batches of a stub like those of its run.
     fn apply_stub(&self, group: RaftGroupId, payload: &Bytes) {
         let run = Run::of(payload).expect("a stub is expanded to a run");
-        let is_in_group = |it: &Rc<Partition>| it.state.borrow().group() == group;
-        let Some(partition) = self.partitions.get(run.partition).filter(is_in_group) else {
+        let Some(partition) = self.partition_in(group, run.partition, || Some(run.base_offset))
+        else {
             return;
         };
         self.extent_queues.run_committed(group, &run);
@@ -281,8 +284,10 @@ impl Applier {
         let reference = ExtentRef::decode(&committed.payload)
             .unwrap_or_else(|e| panic!("{e}: written by another version?"));
         let id = reference.partition;
-        let is_in_group = |it: &Rc<Partition>| it.state.borrow().group() == committed.raft_group;
-        let Some(partition) = self.partitions.get(id).filter(is_in_group) else { return 0 };
+        let base_offset = || Some(reference.headers.first()?.0.base_offset);
+        let Some(partition) = self.partition_in(committed.raft_group, id, base_offset) else {
+            return 0;
+        };
         let mut bytes = 0;
         for (header, _) in &reference.headers {
             let Some(body) = self.extent_queues.take_referenced(&partition, header) else {
@@ -306,14 +311,45 @@ impl Applier {
 
     fn lacks(&self, committed: &Committed) -> Option<u64> {
         let awaits_extents = committed.kind == EntryKind::ExtentRef && self.loading_extents() > 0;
-        if self.handovers.blocks(committed) || awaits_extents {
-            // No later image is needed: the arrival or the replay applies the deferred events.
+        if self.handovers.blocks(committed) || awaits_extents || self.awaits_copy(committed) {
+            // No certain image is needed: the arrival, the replay or the end of the copy applies the
+            // deferred events.
             return Some(0);
         }
         let required =
             required_metadata(committed).filter(|index| *index > self.images.current().index);
         let never_comes = self.shard.node.is_recovering_alone.load(Ordering::Relaxed);
         required.filter(|_| !never_comes && !Mutant::MetadataNotWaitedFor.is_on())
+    }
+
+    /// Whether a partition of the entry's group has to be copied first (`metadata::LaggingReplicas`).
+    fn awaits_copy(&self, committed: &Committed) -> bool {
+        let image = self.images.borrow();
+        let group = committed.raft_group;
+        image.lags_in(group, image.node) && !self.is_salvaging(&image, group)
+    }
+
+    /// Whether a recovery continues from this node's log of `group`, with no replica to copy from.
+    fn is_salvaging(&self, image: &Image, group: RaftGroupId) -> bool {
+        image.unclean.freezes(group, image.node)
+            || self.shard.node.is_recovering_alone.load(Ordering::Relaxed)
+    }
+
+    /// The partition, if an item of `group` applies to it. A salvaged replica that lags takes only the
+    /// batches that continue it; `base_offset` is that of the item, if it has batches.
+    fn partition_in(
+        &self,
+        group: RaftGroupId,
+        id: PartitionId,
+        base_offset: impl FnOnce() -> Option<i64>,
+    ) -> Option<Rc<Partition>> {
+        let partition = self.partitions.get(id).filter(|it| it.state.borrow().group() == group)?;
+        let image = self.images.borrow();
+        if image.lagging.contains(image.node, group, id) && self.is_salvaging(&image, group) {
+            let end = partition.state.borrow().high_watermark();
+            return (base_offset()? <= end).then_some(partition);
+        }
+        Some(partition)
     }
 
     /// Applies the deferred events that were waiting for the current image.

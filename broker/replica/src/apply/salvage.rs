@@ -55,7 +55,9 @@ impl Salvager {
             return Vec::new();
         }
         let with_blanks = self.images.current().format_version() >= FormatVersion::V13;
-        uncommitted_payloads(&self.raft, group, with_blanks)
+        let mut payloads = self.leadership.held_payloads(group);
+        payloads.extend(uncommitted_payloads(&self.raft, group, with_blanks));
+        payloads
     }
 
     fn continuing_batches(
@@ -79,11 +81,18 @@ impl Salvager {
     }
 
     /// Whether this shard has applied all that it knows to be committed in `group`.
-    pub fn has_applied(&self, group: RaftGroupId) -> bool {
+    fn has_applied(&self, group: RaftGroupId) -> bool {
         self.raft.status(group).is_some_and(|status| {
             let applied = self.backlog.applied(group).unwrap_or_default().max(status.log_start);
             applied >= status.committed && !self.leadership.is_held(group)
         })
+    }
+
+    /// Whether [`Salvager::uncommitted`] has all that `group` would add to its partitions. A group in
+    /// which this node lags defers its entries until an election freezes it.
+    pub fn knows_tail(&self, group: RaftGroupId) -> bool {
+        let image = self.images.current();
+        self.has_applied(group) || image.lags_in(group, image.node)
     }
 
     /// Whether nothing but this part can change the partition: it is elected here, and its Raft

@@ -187,6 +187,11 @@ impl Follower {
         let Some(partition) = self.partitions.get(run.partition).filter(is_in_group) else {
             return Readiness::Never(WalReason::Offline);
         };
+        let image = self.extent_queues.images.borrow();
+        if image.lags_in(group, image.node) {
+            // The group's entries wait, and a copy appends to the segments.
+            return Readiness::Never(WalReason::Offline);
+        }
         if let Route::Wal(reason) = self.extent_queues.route_run(&partition, Batches::Received) {
             return Readiness::Never(reason);
         }

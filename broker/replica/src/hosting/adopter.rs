@@ -39,7 +39,8 @@ impl Adopter {
         if self.handovers.is_arriving(placement.id) {
             return None;
         }
-        let leads = self.leadership.leads_in_image(image, placement.group);
+        let leads = self.leadership.leads_in_image(image, placement.group)
+            && !image.lags_in(placement.group, image.node);
         let Some(partition) = self.partitions.get(placement.id) else {
             let partition = self.logs.open_partition(topic, &placement, leads);
             partition.state.borrow_mut().set_sealed(image.is_sealed(placement.id));

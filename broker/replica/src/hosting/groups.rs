@@ -120,12 +120,15 @@ impl GroupHost {
     }
 
     /// The records after an index in the metadata log recovered from the WAL, committed or not.
-    pub fn recovered_metadata(&self, after: u64) -> Vec<MetadataRecord> {
+    pub fn recovered_metadata(&self, after: u64) -> Vec<(u64, MetadataRecord)> {
         let recovered = self.state.recovered.borrow();
         let entries = recovered.get(&METADATA_GROUP).into_iter().flat_map(RecoveredGroup::entries);
         let payloads =
             entries.filter(|(index, kind, _)| index.0 > after && *kind == EntryKind::Control);
-        payloads.filter_map(|(.., payload)| decode_records(payload).ok()).flatten().collect()
+        let records = payloads.flat_map(|(index, _, payload)| {
+            decode_records(payload).into_iter().flatten().map(move |record| (index.0, record))
+        });
+        records.collect()
     }
 
     /// Recovers or creates a group. Returns whether it is new on this node. `applied` is the last

@@ -107,7 +107,10 @@ impl ImageInstaller {
         let image = delta.image;
         let mut ids = delta.reassignments.clone();
         ids.extend(delta.topics.iter().flat_map(|topic| topic.changed_partitions()));
-        for group in &delta.groups {
+        let mut lagging =
+            Vec::from_iter(delta.lagging_changes().into_iter().filter_map(|id| image.group_of(id)));
+        lagging.dedup();
+        for group in delta.groups.iter().chain(&lagging) {
             ids.extend(image.partitions().of(*group));
             ids.extend(image.reassignments.targets().of(*group));
         }

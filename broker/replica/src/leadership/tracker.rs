@@ -135,6 +135,18 @@ impl LeaderTracker {
         self.state.held.borrow().contains_key(&group)
     }
 
+    /// The payloads of the deferred entries of a group that have batches, in log order.
+    pub(crate) fn held_payloads(&self, group: RaftGroupId) -> Vec<bytes::Bytes> {
+        let held = self.state.held.borrow();
+        let payload = |held: &Held| match held {
+            Held::Entry(it) => {
+                matches!(it.kind, EntryKind::Inline | EntryKind::Stub).then(|| it.payload.clone())
+            }
+            Held::Leadership(_) => None,
+        };
+        held.get(&group).into_iter().flat_map(|it| &it.waiting).filter_map(payload).collect()
+    }
+
     /// Defers an event. If it is the first of its group, the group waits for metadata index
     /// `until`.
     pub(crate) fn hold(&self, group: RaftGroupId, held: Held, until: u64) {

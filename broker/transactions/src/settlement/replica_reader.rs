@@ -126,7 +126,7 @@ impl ReplicaReader {
         let (group, high_watermark) = (state.group(), state.high_watermark());
         let is_ready = match must_lead {
             true => state.leads(),
-            false => state.is_adding() || self.salvager.has_applied(group),
+            false => state.is_adding() || self.salvager.knows_tail(group),
         };
         let mut view = is_ready.then(|| ReplicaView {
             partition: partition.clone(),

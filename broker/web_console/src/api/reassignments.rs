@@ -112,7 +112,9 @@ pub fn plan(call: &Call<'_>) -> Result<Value> {
             replicas: ids(&it.replicas),
         })
     });
-    let (assigned, nodes) = (assigned.collect::<Vec<_>>(), call.client()?.live_nodes()?);
+    let assigned = Vec::from_iter(assigned);
+    let nodes =
+        cli::Brokers { live: call.client()?.live_nodes()?, racks: metadata::Racks::of(&image) };
     let steps = match goal {
         Goal::Balance => cli::plan_balance(&nodes, &assigned),
         Goal::Drain(node) => cli::plan_drain(&nodes, &assigned, node)

@@ -9,8 +9,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use cluster::{Change, check_spares_maintenance, operator_holds};
 use metadata::{
-    FormatVersion, Image, MetadataRecord, NodeId, PartitionId, PartitionRoom, Placer, RaftGroupId,
-    RedundancyRecord,
+    BalancerRecord, FormatVersion, Image, MetadataRecord, NodeId, PartitionId, PartitionRoom,
+    Placer, RaftGroupId, RedundancyRecord,
 };
 use protocol::messages::alter_partition_reassignments_request::ReassignablePartition;
 use protocol::messages::alter_partition_reassignments_response::{
@@ -91,6 +91,14 @@ enum Plan {
     To(RaftGroupId),
 }
 
+/// What a request says about one partition, besides its replicas.
+#[derive(Clone, Copy)]
+struct Options {
+    shard: Option<usize>,
+    allows_other_factor: bool,
+    first_leads: bool,
+}
+
 /// Validates a request and returns its metadata records and response. For a duplicate partition the
 /// last entry wins.
 pub(super) fn decide(
@@ -98,6 +106,7 @@ pub(super) fn decide(
     request: &AlterPartitionReassignmentsRequest,
 ) -> Change<AlterPartitionReassignmentsResponse> {
     let allow = request.allow_replication_factor_change;
+    let first_leads = protocol::balancing::first_leads(request);
     let (mut placer, mut room) = (Placer::new(image), PartitionRoom::new(image));
     // The request guard has validated the field.
     let mut shards = protocol::balancing::shards(request).unwrap_or_default().into_iter();
@@ -108,7 +117,8 @@ pub(super) fn decide(
         let mut partitions = Vec::with_capacity(topic.partitions.len());
         for requested in &topic.partitions {
             let shard = shards.next().and_then(|shard| usize::try_from(shard).ok());
-            let outcome = plan(image, &mut placer, &mut room, &topic.name, requested, shard, allow);
+            let options = Options { shard, allows_other_factor: allow, first_leads };
+            let outcome = plan(image, &mut placer, &mut room, &topic.name, requested, options);
             let response = ReassignablePartitionResponse::default()
                 .with_partition_index(requested.partition_index)
                 .with_error_message(None);
@@ -161,7 +171,10 @@ fn records(
     let wanted: BTreeSet<RaftGroupId> = wanted.collect();
     let mut records = placer.take_created();
     records.retain(|record| match record {
-        MetadataRecord::CreateRaftGroup { group, .. } => wanted.contains(group),
+        MetadataRecord::CreateRaftGroup { group, .. }
+        | MetadataRecord::Balancer(BalancerRecord::FirstLeader { group, .. }) => {
+            wanted.contains(group)
+        }
         _ => true,
     });
     for (&PartitionId { topic, index }, plan) in plans {
@@ -182,8 +195,7 @@ fn plan(
     room: &mut PartitionRoom<'_>,
     name: &str,
     requested: &ReassignablePartition,
-    shard: Option<usize>,
-    allow_other_factor: bool,
+    Options { shard, allows_other_factor, first_leads }: Options,
 ) -> Result<(PartitionId, Plan), ApiError> {
     let unknown = |message| ApiError::new(ErrorCode::UnknownTopicOrPartition, message);
     let topic = image.visible_topic(name);
@@ -207,7 +219,7 @@ fn plan(
         });
     };
     check_replicas(image, list, None)?;
-    if !allow_other_factor {
+    if !allows_other_factor {
         check_factor(image, id, from, list)?;
     }
     let target: Vec<NodeId> = list.iter().map(|node| NodeId(node.0)).collect();
@@ -229,15 +241,35 @@ fn plan(
     let is_added = |node: &NodeId| !image.voters(from).contains(node) && !moving.contains(node);
     room.add(target.iter().copied().filter(is_added))?;
     placer.begin_topic(Some(topic));
-    let to = match shard {
-        Some(shard) => placer.place_in_slot(from, &target, shard),
-        None => placer.place_reassignment(from, &target),
+    let is_pinned = !topic.config.leader_racks.is_empty();
+    let leader = wanted_leader(image, from, &target, first_leads).filter(|_| !is_pinned);
+    let to = match (shard, leader) {
+        (Some(shard), _) => placer.place_in_slot(from, &target, shard),
+        (None, Some(leader)) => placer.place_under(from, &target, leader),
+        (None, None) => placer.place_reassignment(from, &target),
     };
     let to = to.ok_or_else(|| {
         let message = format!("No raft group can have the voters {list:?}.");
         ApiError::new(ErrorCode::InvalidReplicaAssignment, message)
     })?;
     Ok((id, Plan::To(to)))
+}
+
+/// The node that is to lead a partition of group `from` on `target`, if no automatic rebalancing will
+/// decide that. As in Kafka, a leader that remains a replica leads until an election is requested.
+fn wanted_leader(
+    image: &Image,
+    from: RaftGroupId,
+    target: &[NodeId],
+    first_leads: bool,
+) -> Option<NodeId> {
+    if image.defaults().prefers_leaders() || image.format_version() < FormatVersion::V15 {
+        return None;
+    }
+    let leader = if first_leads { target[0] } else { image.groups.get(&from)?.leader? };
+    let can_lead =
+        target.contains(&leader) && image.is_live(leader) && !image.is_in_maintenance(leader);
+    can_lead.then_some(leader)
 }
 
 /// Validates the shard that Millrace's tagged field names ([`protocol::balancing`]).

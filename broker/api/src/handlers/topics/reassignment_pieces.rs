@@ -3,7 +3,7 @@
 //! Every node validates or applies a metadata entry without yielding, so one entry for 10,000
 //! partitions would hold all metadata shards at once. Partitions succeed or fail separately anyway.
 
-use protocol::balancing::{set_shards, shards};
+use protocol::balancing::{first_leads, set_shards, shards};
 use protocol::messages::alter_partition_reassignments_request::ReassignableTopic;
 use protocol::messages::{AlterPartitionReassignmentsRequest, AlterPartitionReassignmentsResponse};
 
@@ -17,6 +17,7 @@ pub(super) struct Piece {
 
 /// At least one piece; each is built when it is needed.
 pub(super) fn pieces(request: AlterPartitionReassignmentsRequest) -> impl Iterator<Item = Piece> {
+    let has_field = first_leads(&request);
     // The request guard has validated the field.
     let mut shards = shards(&request).unwrap_or_default().into_iter();
     let allow = request.allow_replication_factor_change;
@@ -41,7 +42,9 @@ pub(super) fn pieces(request: AlterPartitionReassignmentsRequest) -> impl Iterat
                 topics.next();
             }
         }
-        set_shards(&mut request, &Vec::from_iter(shards.by_ref().take(count)));
+        if has_field {
+            set_shards(&mut request, &Vec::from_iter(shards.by_ref().take(count)));
+        }
         Some(Piece { request, continues_topic })
     })
 }
