@@ -85,6 +85,8 @@ pub enum Feature {
     ExtentFaults,
     /// Nodes crash amid extents, and start without a drive; with `extent-faults`, also for good
     LostRuns,
+    /// Instead of all else: an operator stops, replaces, adds and drains nodes, and moves replicas
+    Operations,
     /// A replica is cut off from its peers only, and its consumers must move on
     Isolation,
     /// One node recovers from the loss of all others, and new nodes join
@@ -151,6 +153,7 @@ impl Feature {
             Feature::PollingClient => 30,
             Feature::SmallVolume => 5,
             Feature::ExtentFaults => 2,
+            Feature::Operations => 4,
             Feature::LostRuns => 10,
         }
     }
@@ -163,6 +166,9 @@ pub struct Features(BTreeSet<Feature>);
 impl Features {
     pub fn of(features: &[Feature]) -> Features {
         let mut features: BTreeSet<Feature> = features.iter().copied().collect();
+        if features.contains(&Feature::Operations) {
+            features.retain(|feature| [Feature::Operations, Feature::Extents].contains(feature));
+        }
         if features.contains(&Feature::LostRuns) {
             features.extend([Feature::Drives, Feature::Extents]);
             features.remove(&Feature::SmallVolume);
@@ -227,9 +233,9 @@ mod tests {
     #[test]
     fn every_pair_of_features_occurs_within_the_seeds_of_a_mutant_hunt() {
         let drawn: Vec<Features> = (1..=crate::mutants::SEEDS).map(Features::draw).collect();
-        assert!(drawn.contains(&Features::of(&[Feature::ExtentFaults])), "it runs alone");
-        let combined =
-            || Feature::value_variants().iter().filter(|it| **it != Feature::ExtentFaults);
+        let alone = [Feature::ExtentFaults, Feature::Operations];
+        assert!(alone.iter().all(|it| drawn.contains(&Features::of(&[*it]))), "they run alone");
+        let combined = || Feature::value_variants().iter().filter(|it| !alone.contains(it));
         for one in combined() {
             for other in combined() {
                 let together = drawn.iter().any(|run| run.has(*one) && run.has(*other));

@@ -46,6 +46,7 @@ mod lost_runs;
 mod lost_transactions;
 mod member;
 mod modern;
+mod operations;
 mod partition_view;
 pub mod plan;
 mod planned_work;

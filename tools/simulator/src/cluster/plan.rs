@@ -266,6 +266,12 @@ impl Plan {
             self.nodes = if is_wide { 5 } else { extent_faults::NODES };
             self.voters = self.nodes;
         }
+        if self.has(Feature::Operations) {
+            self.nodes = super::operations::MACHINES;
+            self.voters = if self.choice("five voters", 4) == 0 { 5 } else { 3 };
+            // The scenario assigns its own.
+            self.racks = false;
+        }
         if self.has(Feature::LostRuns) {
             self.rounds = self.rounds.clamp(1, 3);
             // Extents wait for a checkpoint after a roll, and the next one ends their replay.

@@ -53,20 +53,27 @@ fn draw(cluster: &Cluster) -> Vec<BrokerId> {
     drawn.collect()
 }
 
-/// Reassigns a partition, or cancels its reassignment if `list` is `None`.
+/// The request that reassigns a partition, or cancels its reassignment if `list` is `None`.
+pub fn request(
+    at: &TopicPartition,
+    list: Option<Vec<BrokerId>>,
+) -> AlterPartitionReassignmentsRequest {
+    let part = ReassignablePartition::default().with_partition_index(at.1).with_replicas(list);
+    let topic =
+        ReassignableTopic::default().with_name(topic_name(&at.0)).with_partitions(vec![part]);
+    AlterPartitionReassignmentsRequest::default()
+        .with_timeout_ms(10_000)
+        .with_allow_replication_factor_change(true)
+        .with_topics(vec![topic])
+}
+
+/// Sends a [`request`] until a node responds.
 pub async fn send_request(
     client: &mut Client,
     at: &TopicPartition,
     list: Option<Vec<BrokerId>>,
 ) -> Option<ErrorCode> {
-    let part = ReassignablePartition::default().with_partition_index(at.1).with_replicas(list);
-    let topic =
-        ReassignableTopic::default().with_name(topic_name(&at.0)).with_partitions(vec![part]);
-    let request = AlterPartitionReassignmentsRequest::default()
-        .with_timeout_ms(10_000)
-        .with_allow_replication_factor_change(true)
-        .with_topics(vec![topic]);
-    let response = client.send_to_any(&request).await;
+    let response = client.send_to_any(&request(at, list)).await;
     let of_partition = response.responses.first().map(|topic| topic.partitions[0].error_code);
     ErrorCode::from_code(match response.error_code {
         0 => of_partition.unwrap_or(0),

@@ -121,6 +121,9 @@ impl Drop for PrintPlanOnPanic<'_> {
 
 async fn live(cluster: Rc<Cluster>) -> Result<(), String> {
     cluster.expels_no_node.set(true);
+    if cluster.has(Feature::Operations) {
+        return super::operations::run(cluster).await;
+    }
     if cluster.has(Feature::ExtentFaults) && cluster.has(Feature::LostRuns) {
         return super::drive_losses::run(cluster).await;
     }

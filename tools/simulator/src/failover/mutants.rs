@@ -45,6 +45,8 @@ pub const CAUGHT: &[Mutant] = &[
     Mutant::SpilledRunNotSynced,
     Mutant::StallsKeepShortTimeout,
     Mutant::StopRepeatsTransferee,
+    Mutant::LaggingReplicaNotCopied,
+    Mutant::StaleDirectoryKept,
 ];
 
 /// Checks that `scenario` fails under `mutant`, with a message that contains `failure`.

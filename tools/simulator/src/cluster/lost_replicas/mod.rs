@@ -6,8 +6,8 @@
 pub mod operator;
 #[cfg(test)]
 pub mod pairs;
-mod records;
-mod reinstall;
+pub mod records;
+pub mod reinstall;
 mod scenario;
 
 pub use scenario::run;

@@ -57,12 +57,25 @@ pub async fn read(client: &mut Client, at: &TopicPartition) -> BTreeMap<i64, (u6
 pub async fn read_from(
     client: &mut Client,
     at: &TopicPartition,
+    next: i64,
+) -> BTreeMap<i64, (u64, i32)> {
+    read_replica(client, None, at, next).await
+}
+
+/// Like [`read_from`], from the replica on `node`, or from the leader without one.
+pub async fn read_replica(
+    client: &mut Client,
+    node: Option<usize>,
+    at: &TopicPartition,
     mut next: i64,
 ) -> BTreeMap<i64, (u64, i32)> {
     let mut found = BTreeMap::new();
     loop {
-        let leader = client.leader(at).await;
-        let Some(data) = single_records::fetch(client, leader, -1, at, next).await else {
+        let node = match node {
+            Some(node) => node,
+            None => client.leader(at).await,
+        };
+        let Some(data) = single_records::fetch(client, node, -1, at, next).await else {
             client.forget_leaders();
             sleep(RETRY_PAUSE).await;
             continue;
