@@ -51,6 +51,21 @@ fn variables_override_the_file_and_set_overrides_variables() {
 }
 
 #[test]
+fn bitnamis_variables_apply_and_an_ignored_one_about_security_stops_the_start() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut command = start_from_environment(dir.path());
+    command.env("KAFKA_CFG_NUM_PARTITIONS", "3");
+    let node = Node::run(command);
+    assert_eq!(default_partitions(&node, "a"), 3);
+
+    let output =
+        start_from_environment(dir.path()).env("KAFKA_CLIENT_USERS", "ada").output().unwrap();
+    assert!(!output.status.success());
+    let error = String::from_utf8_lossy(&output.stderr);
+    assert!(error.contains("KAFKA_CLIENT_USERS would be ignored"), "{error}");
+}
+
+#[test]
 fn a_node_without_a_file_notifies_systemd_once_it_serves() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("notify");

@@ -1,14 +1,17 @@
-//! `--env`: broker keys from `KAFKA_*` variables, by the rules of the apache/kafka image.
+//! `--env`: broker keys from `KAFKA_*` variables, by the rules of the apache/kafka image, and from
+//! the `KAFKA_CFG_*` variables of Bitnami's image.
 //!
-//! Source: `KafkaDockerWrapper.getServerConfigsFromEnv` and the image's `configure` script. The
-//! image appends `key=value` lines to a file, so backslash escapes in a value apply. Unlike there,
-//! a line break in a value stays part of it and never begins another key.
+//! Source: `KafkaDockerWrapper.getServerConfigsFromEnv`, the image's `configure` script, and
+//! Bitnami's `libkafka.sh`. The images append `key=value` lines to a file, so backslash escapes in a
+//! value apply. Unlike there, a line break in a value stays part of it and never begins another key.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use config::parse_properties;
+use config::{key_without_prefix, parse_properties};
 
 const PREFIX: &str = "KAFKA_";
+/// Follows [`PREFIX`] in the variables of Bitnami's image.
+const BITNAMI_PREFIX: &str = "CFG_";
 
 /// Variables that configure the JVM or the image's scripts, without the prefix.
 const NOT_KEYS: [&str; 12] = [
@@ -50,22 +53,28 @@ pub(super) struct Settings {
     /// `KEY=VALUE` in properties syntax; they take precedence over the file.
     pub overrides: Vec<String>,
     pub warnings: Vec<String>,
+    /// The variables that set no key, with their values.
+    pub ignored: BTreeMap<String, String>,
 }
 
 /// The settings in `variables`. Keys in `set_elsewhere` get no default.
 ///
 /// # Errors
-/// One sentence that names a variable with an invalid escape.
+/// One sentence that names a variable with an invalid escape, or two that contradict each other.
 pub(super) fn settings(
     variables: &BTreeMap<String, String>,
     set_elsewhere: &BTreeSet<String>,
 ) -> Result<Settings, String> {
     let mut keys = BTreeMap::new();
-    for (name, value) in variables {
-        let Some(suffix) = name.strip_prefix(PREFIX) else { continue };
-        if NOT_KEYS.contains(&suffix) || is_service_link(name, variables) {
-            continue;
+    let mut names_by_key = BTreeMap::new();
+    let mut ignored = BTreeMap::new();
+    for (name, value) in variables.iter().filter(|(name, _)| !is_service_link(name, variables)) {
+        let key = key_of_variable(name);
+        if !key.as_deref().is_some_and(is_known) {
+            ignored.insert(name.clone(), value.clone());
         }
+        let Some(key) = key else { continue };
+
         let value = escape_line_breaks(value);
         if parse_properties(&format!("key={value}")).is_err() {
             return Err(format!(
@@ -73,7 +82,13 @@ pub(super) fn settings(
                 name.escape_debug()
             ));
         }
-        keys.insert(key_of(suffix), value);
+        if let Some(other) = names_by_key.insert(key.clone(), name)
+            && keys.get(&key) != Some(&value)
+        {
+            let [other, name] = [other, name].map(|it| it.escape_debug());
+            return Err(format!("{other} and {name} give one key different values; remove one"));
+        }
+        keys.insert(key, value);
     }
     for (shorthand, key) in SECRET_FILES {
         let Some(file) = keys.remove(shorthand) else { continue };
@@ -88,15 +103,35 @@ pub(super) fn settings(
         keys.entry("millrace.log.level".to_owned()).or_insert_with(|| log_level(level));
     }
     add_defaults(&mut keys, set_elsewhere);
-    let ignored = WITHOUT_EFFECT.iter().filter(|(name, _)| non_empty(name).is_some());
+    let without_effect = WITHOUT_EFFECT.iter().filter(|(name, _)| non_empty(name).is_some());
+    let warnings = without_effect.map(|(name, reason)| format!("{name} has no effect: {reason}"));
     Ok(Settings {
         overrides: keys.iter().map(|(key, value)| format!("{}={value}", escape_key(key))).collect(),
-        warnings: ignored.map(|(name, reason)| format!("{name} has no effect: {reason}")).collect(),
+        warnings: warnings.collect(),
+        ignored,
     })
 }
 
+/// The key that a variable's name spells, which may be unknown.
+fn key_of_variable(name: &str) -> Option<String> {
+    let suffix = name.strip_prefix(PREFIX).filter(|suffix| !NOT_KEYS.contains(suffix))?;
+    let Some(suffix) = suffix.strip_prefix(BITNAMI_PREFIX) else { return Some(key_of(suffix)) };
+
+    // Bitnami's image spells the listeners SASL_SSL and SASL_PLAINTEXT with one underscore.
+    let key = key_of(suffix);
+    let of_listener = key.replacen("listener.name.sasl.", "listener.name.sasl_", 1);
+    let is_of_listener = ["listener.name.sasl_ssl.", "listener.name.sasl_plaintext."]
+        .iter()
+        .any(|prefix| of_listener.starts_with(prefix));
+    Some(if is_of_listener && is_known(&of_listener) { of_listener } else { key })
+}
+
+fn is_known(key: &str) -> bool {
+    key_without_prefix(key).is_some() || SECRET_FILES.iter().any(|(short, _)| *short == key)
+}
+
 /// One underscore stands for `.`, two for `_` and three for `-`.
-fn key_of(suffix: &str) -> String {
+pub(super) fn key_of(suffix: &str) -> String {
     suffix.to_lowercase().replace('_', ".").replace("...", "-").replace("..", "_")
 }
 
@@ -198,6 +233,31 @@ mod tests {
                 "millrace.shards -> 2"
             ]
         );
+    }
+
+    #[test]
+    fn variables_of_bitnamis_image_set_keys() {
+        for (name, key) in [
+            ("LOG_RETENTION_HOURS", "log.retention.hours"),
+            ("SASL_ENABLED_MECHANISMS", "sasl.enabled.mechanisms"),
+            ("LISTENER_NAME_SASL_SSL_SSL_CLIENT_AUTH", "listener.name.sasl_ssl.ssl.client.auth"),
+            ("LISTENER_NAME_SASL_SSL_CLIENT_AUTH", "listener.name.sasl.ssl.client.auth"),
+            (
+                "LISTENER_NAME_SASL_PLAINTEXT_SCRAM-SHA-256_SASL_JAAS_CONFIG",
+                "listener.name.sasl_plaintext.scram-sha-256.sasl.jaas.config",
+            ),
+        ] {
+            let name = format!("KAFKA_CFG_{name}");
+            assert_eq!(without_defaults(&[(&name, "1")]), [format!("{key} -> 1")]);
+        }
+    }
+
+    #[test]
+    fn two_variables_for_one_key_must_agree() {
+        let both = |value| [("KAFKA_CFG_NODE_ID", "1"), ("KAFKA_NODE_ID", value)];
+        assert_eq!(without_defaults(&both("1")), ["node.id -> 1"]);
+        let error = read(&both("2"), &[]).unwrap_err();
+        assert!(error.starts_with("KAFKA_CFG_NODE_ID and KAFKA_NODE_ID "), "{error}");
     }
 
     #[test]

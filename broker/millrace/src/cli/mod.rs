@@ -15,6 +15,7 @@ mod file_access;
 pub(crate) mod free_ports;
 #[cfg(feature = "full")]
 mod full;
+mod ignored_variables;
 mod log_filter;
 mod log_format;
 mod log_queue;

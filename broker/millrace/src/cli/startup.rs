@@ -15,17 +15,20 @@ use context::{Descriptors, NodeContext, NodeSetup};
 use runtime::shards;
 
 use super::args::{ConfigSources, StartOptions};
-use super::{check, config_file, environment, logs, memory_plan};
+use super::{check, config_file, environment, ignored_variables, logs, memory_plan};
 use crate::node::BootError;
 
 const STANDALONE: &str = "millrace.quorum.standalone=true";
+const LOG_FORMAT_VARIABLES: [&str; 2] =
+    ["KAFKA_MILLRACE_LOG_FORMAT", "KAFKA_CFG_MILLRACE_LOG_FORMAT"];
 
 /// The file's text, with the settings of the environment and of `--set` in order of precedence.
 pub(super) fn read_sources(
     sources: &ConfigSources,
 ) -> Result<(String, environment::Settings), String> {
     let text = sources.config.as_deref().map(config_file::read).unwrap_or(Ok(String::new()));
-    let format = env::var("KAFKA_MILLRACE_LOG_FORMAT").ok().filter(|_| sources.env);
+    let format = LOG_FORMAT_VARIABLES.iter().find_map(|name| env::var(name).ok());
+    let format = format.filter(|_| sources.env);
     let format = Vec::from_iter(format.map(|format| format!("millrace.log.format={format}")));
     logs::expect_format(text.as_deref().unwrap_or_default(), &[&format, &sources.set[..]].concat());
     let text = text?;
@@ -48,6 +51,12 @@ pub(super) fn configure(options: &StartOptions) -> Result<(NodeConfig, Vec<Strin
     let (text, mut settings) = read_sources(&options.sources)?;
     settings.overrides.extend(options.standalone.then(|| STANDALONE.to_owned()));
     let (config, of_keys) = load(&text, &settings.overrides, options.strict)?;
+
+    // After the loader, whose error for a misspelled key names the right one.
+    let overrides = settings.overrides.iter().map(String::as_str);
+    let sources = Vec::from_iter(std::iter::once(text.as_str()).chain(overrides));
+    ignored_variables::check(&settings.ignored, &sources)?;
+
     let mut warnings = settings.warnings;
     warnings.extend(of_keys.iter().map(Warning::to_string));
     Ok((config, warnings))
