@@ -10,7 +10,7 @@ use client::{
 };
 use serde_json::json;
 use std::collections::{BTreeMap, BTreeSet};
-use std::path::Path;
+use std::path::{Component, Path, PathBuf};
 use std::time::{Duration, Instant};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
@@ -101,14 +101,16 @@ pub fn run(command: Command) -> Result<()> {
 }
 
 impl Drive {
-    fn is(&self, dir: &LogDir) -> bool {
-        Path::new(&dir.path) == Path::new(&self.dir)
-    }
-
     /// This directory, and the node's other ones.
     fn describe(&self, client: &mut Client) -> Result<(LogDir, Vec<LogDir>)> {
         let mut dirs = describe_node(client, self.node)?;
-        let at = dirs.iter().position(|dir| self.is(dir)).with_context(|| {
+        let mut at = dirs.iter().position(|dir| Path::new(&dir.path) == Path::new(&self.dir));
+        if at.is_none() && Path::new(&self.dir).is_relative() {
+            let entries = log_dirs(client, self.node)?;
+            let wanted = without_dots(&self.dir);
+            at = dirs.iter().position(|dir| without_dots(entry_of(&dir.path, &entries)) == wanted);
+        }
+        let at = at.with_context(|| {
             let paths: Vec<&str> = dirs.iter().map(|dir| dir.path.as_str()).collect();
             format!("node {} has no directory {}; it has {}", self.node, self.dir, paths.join(", "))
         })?;
@@ -119,6 +121,8 @@ impl Drive {
         let (own, others) = self.describe(client)?;
         let others = others.into_iter().filter(|dir| dir.is_cordoned).map(|dir| dir.path);
         let cordoned: Vec<String> = others.chain(is_cordoned.then_some(own.path)).collect();
+        let entries = log_dirs(client, self.node)?;
+        let cordoned: Vec<&str> = cordoned.iter().map(|path| entry_of(path, &entries)).collect();
         let change = [("cordoned.log.dirs".to_owned(), Some(cordoned.join(",")))];
         Ok(Configs::of(client).alter(&ConfigResource::Broker(self.node), &change, false)?)
     }
@@ -133,6 +137,25 @@ impl Drive {
         let value = json!({"action": verb, "node": node, "directory": dir, "replicasMoved": moved});
         done(connect.output, &sentence, &value)
     }
+}
+
+/// The entries of a node's `log.dirs`, or else of its `log.dir`.
+fn log_dirs(client: &mut Client, node: i32) -> Result<Vec<String>> {
+    let configs = Configs::of(client).describe(&ConfigResource::Broker(node))?;
+    let value = |name: &str| configs.iter().find(|it| it.name == name)?.value.as_deref();
+    let list = value("log.dirs").or_else(|| value("log.dir")).unwrap_or_default();
+    Ok(list.split(',').map(|entry| entry.trim().to_owned()).collect())
+}
+
+/// The entry of `log.dirs` for a described directory, whose path is absolute even if the entry is not.
+fn entry_of<'a>(path: &'a str, entries: &'a [String]) -> &'a str {
+    let matching = entries.iter().filter(|entry| Path::new(path).ends_with(without_dots(entry)));
+    let longest = matching.max_by_key(|entry| without_dots(entry).components().count());
+    longest.filter(|entry| !entry.is_empty()).map_or(path, String::as_str)
+}
+
+fn without_dots(path: &str) -> PathBuf {
+    Path::new(path).components().filter(|it| *it != Component::CurDir).collect()
 }
 
 /// Prints the `entries` of this node, or of all live ones. If one of those fails, as a dead node

@@ -52,6 +52,33 @@ fn segment_bytes(dir: &Path, index: i32) -> u64 {
 }
 
 #[test]
+fn relative_directories_are_described_by_absolute_paths_and_found_by_both_names() {
+    let dir = tempfile::tempdir().unwrap();
+    let place = &places(&dir.path().canonicalize().unwrap(), &[1])[0];
+    fs::create_dir_all(&place.home).unwrap();
+    let mut start = place.command("", &["--set", "log.dirs=./a,b"]);
+    start.current_dir(&place.home);
+    let _node = Node::run(start);
+    create(place, "t", 2, 1);
+    write(place, "t", 0..10);
+
+    // The command sends the described path, as Kafka's tools do.
+    for (name, given, other) in [('a', drive(place, 'a'), 'b'), ('b', PathBuf::from("b"), 'a')] {
+        for verb in ["empty", "uncordon"] {
+            let mut command = Command::new(binary());
+            command.args(["drive", verb, "1"]).arg(&given);
+            let output = command.args(["--bootstrap", &place.address()]).output().unwrap();
+            assert!(output.status.success(), "{output:?}");
+            let is_cordoned = verb == "empty";
+            eventually("the cordon", || {
+                (describe(place, name).is_cordoned == is_cordoned).then_some(())
+            });
+        }
+        assert_eq!(partitions_on(place, other).len(), 2);
+    }
+}
+
+#[test]
 fn a_single_directory_gains_drives_and_is_emptied_and_removed() {
     let dir = tempfile::tempdir().unwrap();
     let place = &places(dir.path(), &[1])[0];

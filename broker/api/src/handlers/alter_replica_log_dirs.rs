@@ -8,7 +8,7 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
-use context::drives::Drives;
+use context::drives::{Drive, Drives};
 use metadata::Image;
 use protocol::ErrorCode;
 use protocol::log_dirs::DELETE_STRAY_INDEX;
@@ -17,6 +17,7 @@ use protocol::messages::alter_replica_log_dirs_response::{
 };
 use protocol::messages::{AlterReplicaLogDirsRequest, AlterReplicaLogDirsResponse, TopicName};
 
+use super::describe_log_dirs::absolute;
 use crate::error_codes::KafkaCode;
 use crate::request_context::{Operation, RequestContext};
 use crate::shard::ApiShard;
@@ -64,9 +65,13 @@ pub async fn handle(
     AlterReplicaLogDirsResponse::default().with_results(topics.collect())
 }
 
+/// Whether `path` names the drive, as DescribeLogDirs does or as `log.dirs` does.
+fn is_at(drive: &Drive, path: &str) -> bool {
+    drive.path == Path::new(path) || absolute(&drive.path) == Path::new(path)
+}
+
 async fn delete_stray(shard: &ApiShard, path: &str, name: &str) -> ErrorCode {
-    let Some(drive) = shard.node.drives.online().into_iter().find(|it| it.path == Path::new(path))
-    else {
+    let Some(drive) = shard.node.drives.online().into_iter().find(|it| is_at(it, path)) else {
         return ErrorCode::LogDirNotFound;
     };
     match upkeep::delete_stray(&shard.replicas.log_store, &drive.path, name).await {
@@ -86,7 +91,7 @@ fn request_relocation(
     topic: &str,
     index: i32,
 ) -> ErrorCode {
-    let Some(to) = drives.holding(Path::new(path)).filter(|it| it.path == Path::new(path)) else {
+    let Some(to) = drives.listed().into_iter().find(|it| is_at(it, path)) else {
         return ErrorCode::LogDirNotFound;
     };
     if to.is_cordoned() {

@@ -7,7 +7,7 @@
 //! Source: Kafka's `ReplicaManager.describeLogDirs`.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::pin::pin;
 use std::rc::Rc;
 
@@ -54,7 +54,7 @@ pub async fn handle(
     let mut topics = topics(shard, &ctx, requested).await;
     let mut results = Vec::new();
     for drive in shard.node.drives.listed() {
-        let path = StrBytes::from_string(drive.path.display().to_string());
+        let path = StrBytes::from_string(absolute(&drive.path).display().to_string());
         let mut result = DescribeLogDirsResult::default().with_log_dir(path);
         (result.total_bytes, result.usable_bytes) = (-1, -1);
         if !drive.is_online() {
@@ -97,12 +97,20 @@ async fn space_of(shard: &ApiShard, dir: &Path) -> Option<DiskSpace> {
     }
 }
 
+/// The path by which clients know a directory. As in Kafka, it is absolute even if `log.dirs` is not.
+pub(super) fn absolute(path: &Path) -> PathBuf {
+    if path.is_absolute() {
+        return path.to_owned();
+    }
+    std::path::absolute(path).unwrap_or_else(|_| path.to_owned())
+}
+
 /// What the online drives hold besides replicas.
 async fn contents(shard: &Rc<ApiShard>) -> std::io::Result<Vec<DirContent>> {
     let mut contents = Vec::new();
     for drive in shard.node.drives.online() {
         let content = |path: &Path, kind, bytes| {
-            let [dir, path] = [&drive.path, path].map(|it| it.display().to_string());
+            let [dir, path] = [&drive.path, path].map(|it| absolute(it).display().to_string());
             DirContent { dir, path, kind, bytes }
         };
         for (path, need) in shard.drive_contents.needed_files(&drive).await? {
