@@ -9,6 +9,11 @@ use std::io;
 
 type ClusterId = Option<StrBytes>;
 
+/// A node at its limit closes a new connection before it sends anything, so a client cannot tell
+/// that from a listener with another protocol.
+const CONNECTION_LIMIT: &str = "the node may have reached a connection limit such as \
+    max.connections or max.connections.per.ip, which its log then names";
+
 /// The cause of a [`ClientError::Connect`] to an advertised address.
 #[derive(Debug, thiserror::Error)]
 #[error("{problem}")]
@@ -16,6 +21,8 @@ struct Unreachable {
     problem: String,
     /// The node that gave the address.
     source_address: String,
+    /// Whether the address accepted the connection and then closed it.
+    is_closed: bool,
 }
 
 /// The cause of a [`ClientError::Connect`] whose handshake failed.
@@ -31,6 +38,12 @@ pub(crate) fn is_tls_failure(cause: &io::Error) -> bool {
     cause.get_ref().is_some_and(|cause| cause.is::<TlsFailure>())
 }
 
+/// Whether the peer closed the connection during the handshake, without a TLS alert.
+pub(crate) fn is_closed_in_handshake(cause: &io::Error) -> bool {
+    use io::ErrorKind::{BrokenPipe, ConnectionReset, UnexpectedEof};
+    is_tls_failure(cause) && matches!(cause.kind(), UnexpectedEof | ConnectionReset | BrokenPipe)
+}
+
 pub(crate) fn cluster_id(connection: &mut Connection) -> Result<ClusterId, ClientError> {
     Ok(connection.call(&MetadataRequest::default().with_topics(Some(Vec::new())))?.cluster_id)
 }
@@ -44,6 +57,10 @@ pub(crate) fn diagnose(
     expected: Option<ClusterId>,
 ) -> Result<(), ClientError> {
     let Some(expected) = expected else { return reached.map(|_| ()) };
+    let is_closed = match &reached {
+        Err(ClientError::Connect { cause, .. }) => is_closed_in_handshake(cause),
+        other => matches!(other, Err(ClientError::Closed { .. })),
+    };
     let problem = match reached {
         Ok(Some(found)) if expected.is_some_and(|expected| expected != found) => {
             format!("it belongs to another cluster, {found}")
@@ -55,17 +72,25 @@ pub(crate) fn diagnose(
         Err(ClientError::AnswerSize { .. }) => "it does not speak the Kafka protocol".to_owned(),
         Err(other) => return Err(other),
     };
-    let cause = io::Error::other(Unreachable { problem, source_address: home.to_owned() });
+    let cause =
+        io::Error::other(Unreachable { problem, source_address: home.to_owned(), is_closed });
     Err(ClientError::Connect { address: address.to_owned(), cause })
 }
 
 /// What to do about a failure to connect.
 pub(crate) fn remedy(cause: &io::Error) -> String {
     match cause.get_ref().and_then(|cause| cause.downcast_ref::<Unreachable>()) {
+        Some(Unreachable { source_address, is_closed: true, .. }) => format!(
+            "{CONNECTION_LIMIT}; otherwise check its advertised.listeners, from which \
+             {source_address} has this address"
+        ),
         Some(Unreachable { source_address, .. }) => format!(
             "{source_address} responds and advertises this address for a node: if that node is \
              running, set its advertised.listeners to an address that this host can reach"
         ),
+        None if is_closed_in_handshake(cause) => {
+            format!("{CONNECTION_LIMIT}; otherwise check that the listener uses TLS")
+        }
         None if is_tls_failure(cause) => {
             "check the certificates, and that the listener uses TLS".to_owned()
         }
@@ -99,6 +124,24 @@ mod tests {
             assert!(diagnosis.contains(part), "{diagnosis}");
         }
         assert!(!message(refused(), None).contains("advertised.listeners"));
+    }
+
+    #[test]
+    fn every_error_for_a_connection_that_is_closed_at_once_names_the_limit() {
+        let address = || "inner:9092".to_owned();
+        let in_handshake = |kind: io::ErrorKind| tls_failure(address(), kind.into());
+        for text in [
+            in_handshake(io::ErrorKind::UnexpectedEof).to_string(),
+            in_handshake(io::ErrorKind::ConnectionReset).to_string(),
+            ClientError::NoBroker { address: address() }.to_string(),
+            ClientError::Closed { address: address() }.to_string(),
+            message(Err(in_handshake(io::ErrorKind::UnexpectedEof)), Some(id("a"))),
+            message(Err(ClientError::Closed { address: address() }), Some(id("a"))),
+        ] {
+            assert!(text.contains("max.connections") && !text.contains("certificates"), "{text}");
+        }
+        let rejected = in_handshake(io::ErrorKind::InvalidData).to_string();
+        assert!(rejected.contains("certificates") && !rejected.contains("limit"), "{rejected}");
     }
 
     #[test]

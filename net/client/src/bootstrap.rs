@@ -8,6 +8,7 @@ use std::io;
 use std::sync::mpsc::{self, RecvTimeoutError};
 use std::time::Duration;
 
+use crate::advertised::is_closed_in_handshake;
 use crate::connection::Connection;
 use crate::error::ClientError;
 use crate::security::Security;
@@ -58,7 +59,9 @@ fn explain(addresses: &[String], mut failures: Vec<ClientError>) -> ClientError 
         return failures.swap_remove(0);
     }
     let cause = |error: &ClientError| match error {
-        ClientError::Connect { address, cause } => format!("{address}: {cause}"),
+        ClientError::Connect { address, cause } if !is_closed_in_handshake(cause) => {
+            format!("{address}: {cause}")
+        }
         other => other.to_string(),
     };
     let causes = Vec::from_iter(failures.iter().map(cause)).join("; ");

@@ -22,10 +22,14 @@ pub enum ClientError {
     )]
     Silent { address: String },
     #[error(
-        "{address} closed the connection; check the broker's log, and whether the listener requires a SASL login"
+        "{address} closed the connection; check the broker's log, whether the listener requires a \
+         SASL login, and whether the node has reached max.connections"
     )]
     Closed { address: String },
-    #[error("{address} closed the connection at once, so this port probably uses TLS")]
+    #[error(
+        "{address} closed the connection at once; unless the node has reached max.connections or \
+         max.connections.per.ip, this port probably uses TLS"
+    )]
     NoBroker { address: String },
     #[error(
         "{address} sent {bytes} bytes as the size of a response; it does not speak the Kafka protocol"

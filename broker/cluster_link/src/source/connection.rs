@@ -196,7 +196,8 @@ impl Connection {
                 Err(_) => return Err(self.unreachable("it does not respond")),
                 Ok(Err(error)) => return Err(self.unreachable(error)),
                 Ok(Ok(0)) if self.received < 2 => {
-                    let cause = "it closed the connection; check security.protocol";
+                    let cause = "it closed the connection; check security.protocol, and the \
+                                 source's max.connections";
                     return Err(self.unreachable(cause));
                 }
                 Ok(Ok(0)) => return Err(self.unreachable("it closed the connection")),
