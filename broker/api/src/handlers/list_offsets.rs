@@ -67,8 +67,8 @@ pub async fn handle(ctx: RequestContext, request: ListOffsetsRequest) -> ListOff
     let confirms = request.unknown_tagged_fields.contains_key(&CONFIRM_LEADER_TAG.into());
     let found = ctx.scatter(queries, move |replicas, parts| async move {
         let mut found = Vec::with_capacity(parts.len());
-        let to_confirm = parts.iter().take_while(|_| confirms).map(|(id, _)| *id);
-        let unconfirmed = replicas.lookups.unconfirmed(to_confirm).await;
+        let to_confirm = Vec::from_iter(parts.iter().take_while(|_| confirms).map(|(id, _)| *id));
+        let unconfirmed = replicas.lookups.unconfirmed(&to_confirm).await;
         for (id, (place, (timestamp, epoch))) in parts {
             yield_if_slice_used().await;
             let offset = match unconfirmed.contains(&id) {

@@ -5,23 +5,30 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
+use std::time::Duration;
 
 use context::Images;
 use futures_util::future::{LocalBoxFuture, join_all};
 use metadata::{LeaderEpoch, Offset, PartitionId};
 use partition::{ActiveProducer, PartitionState};
 use runtime::task::yield_if_slice_used;
+use runtime::time::timeout;
 
 use crate::handles::membership::Membership;
 use crate::handles::raft::Raft;
 use crate::hooks::hook::Hook;
 use crate::partitions::partition::Partition;
 use crate::partitions::table::Partitions;
+use crate::partitions::waiters::ProduceJoin;
 use crate::read::cold_reader::ColdReader;
 use crate::read::found_offset::{FoundOffset, LookupError};
+use crate::read::log_tail::LogTail;
 use crate::read::segment_errors::SegmentErrors;
 use crate::read::timestamps::{offset_for_timestamp, offset_of_max_timestamp};
 use crate::spill::access::rejects_as_offline;
+
+/// How long [`OffsetLookup::unconfirmed`] waits for appended batches to commit.
+const TAIL_COMMIT_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Special timestamps of ListOffsets.
 pub mod timestamp {
@@ -139,17 +146,36 @@ impl OffsetLookup {
         }
     }
 
+    /// Waits until the batches that were appended before the call are committed, and a majority has
+    /// confirmed the leadership. Returns the partitions for which either failed. The high watermark
+    /// of each other partition that this shard leads covers every record acknowledged before the call.
+    pub async fn unconfirmed(&self, ids: &[PartitionId]) -> BTreeSet<PartitionId> {
+        let commits = ProduceJoin::new();
+        let mut tails = Vec::new();
+        for id in ids {
+            yield_if_slice_used().await;
+            let tail = self.partitions.get(*id).and_then(|it| LogTail::watch(it, &commits));
+            tails.extend(tail.map(|tail| (*id, tail)));
+        }
+
+        let mut unconfirmed = self.not_led(ids).await;
+        tails.retain(|(id, _)| !unconfirmed.contains(id));
+        if !tails.is_empty() {
+            // After a timeout, the partitions whose tails are committed still succeed.
+            let _ = timeout(TAIL_COMMIT_TIMEOUT, commits.done()).await;
+        }
+        unconfirmed.extend(tails.iter().filter(|(_, tail)| !tail.is_committed()).map(|it| it.0));
+        unconfirmed
+    }
+
     /// The partitions for which [`Self::still_leads`] is false. Their groups are asked
     /// concurrently, and each only once.
-    pub async fn unconfirmed(
-        &self,
-        ids: impl Iterator<Item = PartitionId>,
-    ) -> BTreeSet<PartitionId> {
+    async fn not_led(&self, ids: &[PartitionId]) -> BTreeSet<PartitionId> {
         if !self.membership.is_member() {
             return BTreeSet::new();
         }
         let mut by_group = BTreeMap::<_, Vec<_>>::new();
-        for id in ids {
+        for &id in ids {
             yield_if_slice_used().await;
             let group = self.partitions.get(id).map(|partition| partition.state.borrow().group());
             by_group.entry(group).or_default().push(id);
@@ -232,6 +258,23 @@ mod tests {
             assert_eq!(first, Poll::Pending, "it opens a file");
             bench.shard.flusher.flush().await.unwrap();
             assert_eq!(search.await.unwrap().offset, Offset(2));
+        });
+    }
+
+    #[test]
+    fn a_confirmed_end_covers_the_batches_that_were_appended_before() {
+        on_a_shard(|bench| async move {
+            let lookups = &bench.shard.lookups;
+            assert_eq!(bench.append_sequence(0).await.unwrap(), 0);
+            assert!(bench.run_with(lookups.unconfirmed(&[PARTITION])).await.is_empty());
+            let partition = lookups.known(PARTITION).unwrap();
+            assert_eq!(partition.state.borrow().high_watermark(), 1);
+
+            assert_eq!(bench.append_sequence(1).await.unwrap(), 1);
+            let mut confirmation = Box::pin(lookups.unconfirmed(&[PARTITION]));
+            let first = poll_fn(|cx| Poll::Ready(confirmation.as_mut().poll(cx))).await;
+            assert_eq!(first, Poll::Pending, "the batch is not committed");
+            assert!(bench.run_with(confirmation).await.is_empty());
         });
     }
 
