@@ -23,6 +23,8 @@ use crate::request_context::{Operation, RequestContext, TopicError};
 
 /// First version that returns the leader epoch.
 const LEADER_EPOCH_FROM: i16 = 4;
+/// The replica id with which a tool asks any replica about its own log, at no isolation level.
+const DEBUGGING_REPLICA_ID: i32 = -2;
 
 /// Handles a ListOffsets request.
 pub async fn handle(ctx: RequestContext, request: ListOffsetsRequest) -> ListOffsetsResponse {
@@ -64,6 +66,7 @@ pub async fn handle(ctx: RequestContext, request: ListOffsetsRequest) -> ListOff
         topics.push(topic.with_partitions(partitions));
     }
     let read_committed = isolation == 1;
+    let is_debugging = request.replica_id.0 == DEBUGGING_REPLICA_ID;
     let confirms = request.unknown_tagged_fields.contains_key(&CONFIRM_LEADER_TAG.into());
     let found = ctx.scatter(queries, move |replicas, parts| async move {
         let mut found = Vec::with_capacity(parts.len());
@@ -73,6 +76,9 @@ pub async fn handle(ctx: RequestContext, request: ListOffsetsRequest) -> ListOff
             yield_if_slice_used().await;
             let offset = match unconfirmed.contains(&id) {
                 true => Err(LookupError::NotLeader),
+                false if is_debugging => {
+                    replicas.lookups.list_replica_offset(id, timestamp, epoch).await
+                }
                 false => replicas.lookups.list_offset(id, timestamp, epoch, read_committed).await,
             };
             found.push((place, offset));

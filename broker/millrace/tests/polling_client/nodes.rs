@@ -11,8 +11,9 @@ use serde_json::json;
 
 use super::steps::{TIMEOUT, assign_all, create, read, until, write};
 use super::{failover, groups, records, transactions};
-use crate::node::Node;
 use crate::node::cluster::{Cluster, NODES};
+use crate::node::requests::{batch, produce};
+use crate::node::{Node, eventually};
 use crate::security::oauth::{key_set, token};
 use crate::security::site::{Site, USERS, millrace, stdout};
 
@@ -74,6 +75,30 @@ fn a_leader_without_its_majority_reports_no_fresh_end() {
         .with_unknown_tagged_field(CONFIRM_LEADER_TAG.into(), vec![1].into());
     let code = connection.call(&request).unwrap().topics[0].partitions[0].error_code;
     assert_eq!(code, ErrorCode::NotLeaderOrFollower.code());
+}
+
+#[test]
+fn a_follower_lists_its_offsets_only_for_the_debugging_replica_id() {
+    let cluster = Cluster::start();
+    cluster.create("t", 1);
+    let leader = cluster.leader("t", 0);
+    let codes = produce(&mut cluster.connect(leader), "t", [0], &batch(10, None));
+    assert_eq!(codes, [0]);
+
+    let mut follower = cluster.connect((leader + 1) % NODES);
+    let mut list = |replica_id: i32, timestamp: i64| {
+        let partitions = vec![ListOffsetsPartition::default().with_timestamp(timestamp)];
+        let topic = ListOffsetsTopic::default().with_name(TopicName("t".into()));
+        let request = ListOffsetsRequest::default()
+            .with_replica_id(replica_id.into())
+            .with_topics(vec![topic.with_partitions(partitions)]);
+        let response = follower.call(&request).unwrap();
+        let partition = &response.topics[0].partitions[0];
+        (partition.error_code, partition.offset)
+    };
+    eventually("the follower's end", || (list(-2, -1) == (0, 1)).then_some(()));
+    assert_eq!([list(-2, -2), list(-2, 0)], [(0, 0); 2]);
+    assert_eq!(list(-1, -1), (ErrorCode::NotLeaderOrFollower.code(), -1));
 }
 
 #[test]

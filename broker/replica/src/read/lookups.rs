@@ -68,6 +68,34 @@ impl OffsetLookup {
         current_leader_epoch: LeaderEpoch,
         read_committed: bool,
     ) -> LocalBoxFuture<'_, Result<FoundOffset, LookupError>> {
+        let check = move |state: &PartitionState| check_leader(state, current_leader_epoch);
+        self.find_offset(id, timestamp, read_committed, check)
+    }
+
+    /// Like [`Self::list_offset`], in the log of this replica, which may be a follower.
+    ///
+    /// # Errors
+    /// [`LookupError`].
+    pub fn list_replica_offset(
+        &self,
+        id: PartitionId,
+        timestamp: i64,
+        current_leader_epoch: LeaderEpoch,
+    ) -> LocalBoxFuture<'_, Result<FoundOffset, LookupError>> {
+        let check = move |state: &PartitionState| match state.is_adding() {
+            true => Err(LookupError::NotLeader),
+            false => check_epoch(state, current_leader_epoch),
+        };
+        self.find_offset(id, timestamp, false, check)
+    }
+
+    fn find_offset(
+        &self,
+        id: PartitionId,
+        timestamp: i64,
+        read_committed: bool,
+        check: impl FnOnce(&PartitionState) -> Result<(), LookupError> + 'static,
+    ) -> LocalBoxFuture<'_, Result<FoundOffset, LookupError>> {
         Box::pin(async move {
             let partition = self.known(id)?;
             let limit = |state: &PartitionState| match read_committed {
@@ -76,7 +104,7 @@ impl OffsetLookup {
             };
             {
                 let state = partition.state.borrow();
-                check_epoch(&state, current_leader_epoch)?;
+                check(&state)?;
                 if let Some(found) = special(&state, timestamp, limit(&state)) {
                     return Ok(found);
                 }
@@ -118,7 +146,7 @@ impl OffsetLookup {
     ) -> Result<(LeaderEpoch, Offset), LookupError> {
         let partition = self.known(id)?;
         let state = partition.state.borrow();
-        check_epoch(&state, current_leader_epoch)?;
+        check_leader(&state, current_leader_epoch)?;
         let (epoch, end) = state.epochs().end_offset_for(leader_epoch.0, state.log_end_offset());
         Ok((LeaderEpoch(epoch), Offset(end)))
     }
@@ -199,16 +227,30 @@ impl OffsetLookup {
     }
 }
 
+fn check_leader(
+    state: &PartitionState,
+    current_leader_epoch: LeaderEpoch,
+) -> Result<(), LookupError> {
+    if !state.leads() {
+        return Err(LookupError::NotLeader);
+    }
+    check_epoch(state, current_leader_epoch)
+}
+
 fn check_epoch(
     state: &PartitionState,
     current_leader_epoch: LeaderEpoch,
 ) -> Result<(), LookupError> {
     match current_leader_epoch.0 {
-        _ if !state.leads() => Err(LookupError::NotLeader),
-        e if e == -1 || e == state.leader_epoch() => Ok(()),
-        e if e < state.leader_epoch() => Err(LookupError::FencedEpoch),
+        e if e == -1 || e == current_epoch(state) => Ok(()),
+        e if e < current_epoch(state) => Err(LookupError::FencedEpoch),
         _ => Err(LookupError::UnknownEpoch),
     }
+}
+
+/// The leader epoch that this replica compares with those of requests.
+pub(super) fn current_epoch(state: &PartitionState) -> i32 {
+    if state.leads() { state.leader_epoch() } else { state.known_epoch() }
 }
 
 /// Queries that need no search.
@@ -216,7 +258,7 @@ fn special(state: &PartitionState, timestamp: i64, limit: i64) -> Option<FoundOf
     let at = |offset, leader_epoch| FoundOffset::new(offset, -1, leader_epoch);
     let stored = |offset| at(offset, state.epochs().epoch_of(offset).unwrap_or(-1));
     match timestamp {
-        timestamp::LATEST => Some(at(limit, state.leader_epoch())),
+        timestamp::LATEST => Some(at(limit, current_epoch(state))),
         timestamp::EARLIEST => Some(stored(state.earliest_offset())),
         timestamp::EARLIEST_LOCAL => Some(stored(state.log_start_offset())),
         timestamp::LATEST_TIERED => {

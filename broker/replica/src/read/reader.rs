@@ -36,6 +36,7 @@ use crate::read::aborted::{AbortLookup, check_outcomes_known, has_transactions};
 use crate::read::budget::ReadBudget;
 use crate::read::cold_reader::ColdReader;
 use crate::read::fallback::OtherSources;
+use crate::read::lookups::current_epoch;
 use crate::read::part::{Read, ReadError, ReadLimits, ReadOutcome, ReadPart, ReadResult};
 use crate::read::prefetch::{PrefetchWindow, has_segments, reads_segments};
 use crate::read::segment_errors::SegmentErrors;
@@ -426,7 +427,7 @@ pub fn empty_read(state: &PartitionState) -> Read {
 }
 
 fn check_epochs(state: &PartitionState, part: &ReadPart) -> Result<(), ReadError> {
-    let epoch = if state.leads() { state.leader_epoch() } else { state.known_epoch() };
+    let epoch = current_epoch(state);
     match part.current_leader_epoch.0 {
         // Unlike its offset lookups, Kafka's fetch treats any negative epoch as unset.
         e if e < 0 => Ok(()),
