@@ -19,6 +19,7 @@ use crate::producer_state::ProducerStates;
 pub struct TxnGuard {
     leader_epoch: i32,
     log_end_offset: i64,
+    omitted_markers: u64,
 }
 
 /// The source of a batch, which determines its checks.
@@ -49,6 +50,7 @@ impl TxnGuard {
     fn is_valid(self, producers: &ProducerStates, producer_id: i64, leader_epoch: i32) -> bool {
         let txn = producers.get(producer_id).and_then(|producer| producer.txn.as_ref());
         self.leader_epoch == leader_epoch
+            && self.omitted_markers == producers.omitted_markers()
             && txn.is_none_or(|txn| txn.unbumped_marker_end <= self.log_end_offset)
             && producers.dropped_marker_end().is_none_or(|end| end <= self.log_end_offset)
     }
@@ -119,6 +121,8 @@ impl PartitionState {
         let producer = self.producers().get(producer_id);
         producer.map_or(Ok(()), |producer| producer.check_epoch(producer_id, epoch))?;
         let (leader_epoch, log_end_offset) = (self.leader_epoch(), self.log_end_offset());
-        Ok((!is_ongoing(producer, epoch)).then_some(TxnGuard { leader_epoch, log_end_offset }))
+        let omitted_markers = self.producers().omitted_markers();
+        let guard = TxnGuard { leader_epoch, log_end_offset, omitted_markers };
+        Ok((!is_ongoing(producer, epoch)).then_some(guard))
     }
 }

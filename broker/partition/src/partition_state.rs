@@ -21,7 +21,7 @@ use std::any::Any;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use config::TopicConfig;
+use config::{ConditionalAppend, TopicConfig};
 use local_store::log::{AbortedTransaction, LeaderEpochs, LostRange, LostRanges};
 use metadata::{PartitionId, RaftGroupId};
 use record::{BatchHeader, EndTxnMarker};
@@ -180,6 +180,20 @@ impl PartitionState {
             base_offset: batch.base_offset,
             last_offset: batch.last_offset(),
         })
+    }
+
+    /// Ends a transaction without a marker if the topic requires expected offsets and the
+    /// transaction has no batch here. Returns false if the marker must be appended. The marker would
+    /// move the end of the log, which fences the topic's writer.
+    pub fn omit_marker(&mut self, producer_id: i64) -> bool {
+        let producer = self.producers.get(producer_id);
+        let is_omitted = self.config.conditional_append == ConditionalAppend::Required
+            && self.accepts_batches()
+            && producer.is_none_or(|it| it.open_transaction().is_none());
+        if is_omitted {
+            self.producers.count_omitted_marker();
+        }
+        is_omitted
     }
 
     /// Applies a committed batch, in log order, and makes it readable. Returns false if the batch

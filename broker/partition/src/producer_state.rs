@@ -69,6 +69,8 @@ pub struct ProducerStates {
     undo: VecDeque<Undo>,
     /// When the states were decoded from a snapshot, whose times come from another clock.
     restored_ms: Option<i64>,
+    /// How many markers the leader has left out of the log. Not stored.
+    omitted_markers: u64,
 }
 
 /// Which of a partition's producers are forgotten. One with an open transaction always stays.
@@ -145,6 +147,15 @@ impl ProducerStates {
         if !had_state && let Some(producer) = self.by_id.remove(&batch.producer_id) {
             self.fences.insert(batch.producer_id, producer);
         }
+    }
+
+    /// Records that a marker was left out of the log, which invalidates all verifications so far.
+    pub(crate) fn count_omitted_marker(&mut self) {
+        self.omitted_markers += 1;
+    }
+
+    pub(crate) fn omitted_markers(&self) -> u64 {
+        self.omitted_markers
     }
 
     /// Returns the producer of `batch`, after saving its state in the undo log.

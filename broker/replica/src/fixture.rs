@@ -64,6 +64,14 @@ impl Bench {
         self.node.change(records).await;
     }
 
+    /// Sets the topic's `millrace.conditional.append`.
+    pub async fn set_conditional_append(&self, mode: &str) {
+        let key = "millrace.conditional.append".into();
+        let changes = vec![metadata::ConfigChange { key, value: Some(mode.into()) }];
+        let resource = metadata::ConfigResource::Topic(TOPIC);
+        self.change(&[MetadataRecord::AlterConfig { resource, changes }]).await;
+    }
+
     /// Appends one record with this timestamp to a partition, and returns when it is committed.
     pub async fn write(&self, index: i32, timestamp: i64) {
         self.write_value(index, timestamp, b"v").await;

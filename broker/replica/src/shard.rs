@@ -250,7 +250,8 @@ impl ReplicaShard {
             shard, images, partitions, raft, backlog, disk, acknowledger, retries, producers,
             leadership, extent_queues, append_check, scratch, large_batches
         });
-        let transactions = TransactionWriter::new(&shard, &partitions, &producers, &appender);
+        let transactions =
+            TransactionWriter::new(&shard, &partitions, &producers, &appender, &lookups);
         let mirrored = Rc::new(part! { MirroredAppender:
             images, partitions, raft, backlog, disk, acknowledger, producers, leadership, log_start
         });

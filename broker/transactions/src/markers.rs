@@ -177,11 +177,11 @@ impl MarkerWriter {
             let data = data.map(|(id, marker)| (*id, to_txn_marker(*marker))).collect();
             let offsets = markers.iter().filter(|(id, _)| is_offsets(id));
             let offsets = offsets.map(|(id, marker)| self.write_offsets_marker(id.index, *marker));
-            let written = self.transactions.write_markers_at(data, at_ms, WRITE_TIMEOUT);
+            let written = self.transactions.end_transactions(data, at_ms, WRITE_TIMEOUT);
             let (data, offsets) = join(written, join_all(offsets)).await;
-            let mut data = data.into_iter().map(|it| match it.map_err(|it| it.error) {
+            let mut data = data.into_iter().map(|it| match it {
                 // The coordinator need not wait for the last uploads of a deleted topic.
-                Ok(_) | Err(AppendError::Deleting) => Ok(()),
+                Ok(()) | Err(AppendError::Deleting) => Ok(()),
                 Err(error) => Err(marker_error(&error)),
             });
             let mut offsets = offsets.into_iter();

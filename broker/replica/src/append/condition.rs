@@ -51,25 +51,12 @@ pub(crate) fn check_condition(
 
 #[cfg(test)]
 mod tests {
-    use metadata::{ConfigChange, ConfigResource, MetadataRecord, PartitionId};
+    use metadata::PartitionId;
     use record::{BatchBuilder, BatchRejection, ProducerFields};
 
     use super::*;
     use crate::acks::append_part::{AppendPart, Origin};
     use crate::fixture::{Bench, TOPIC, on_a_shard};
-
-    async fn set_mode(bench: &Bench, mode: &str) {
-        let changes = vec![ConfigChange {
-            key: "millrace.conditional.append".into(),
-            value: Some(mode.into()),
-        }];
-        bench
-            .change(&[MetadataRecord::AlterConfig {
-                resource: ConfigResource::Topic(TOPIC),
-                changes,
-            }])
-            .await;
-    }
 
     async fn append_at(
         bench: &Bench,
@@ -94,7 +81,7 @@ mod tests {
     #[test]
     fn no_batch_follows_a_failed_one_although_a_rival_has_written_as_many_records() {
         on_a_shard(|bench| async move {
-            set_mode(&bench, "allowed").await;
+            bench.set_conditional_append("allowed").await;
             // The partition knows the loser only in the second round.
             for (sequence, end) in [(0, 0), (2, 4)] {
                 assert_eq!(append_at(&bench, (1, sequence), end).await.unwrap(), end);
@@ -114,9 +101,9 @@ mod tests {
             let is_invalid =
                 |it| matches!(it, Err(AppendError::Batch(BatchRejection::BaseOffset { .. })));
             assert!(is_invalid(append_at(&bench, (1, 0), 0).await));
-            set_mode(&bench, "allowed").await;
+            bench.set_conditional_append("allowed").await;
             assert_eq!(bench.append_sequence(0).await.unwrap(), 0);
-            set_mode(&bench, "required").await;
+            bench.set_conditional_append("required").await;
             assert_eq!(bench.append_sequence(0).await.unwrap(), 0, "a retry");
             assert!(matches!(
                 bench.append_sequence(1).await,

@@ -14,6 +14,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use context::ShardContext;
+use futures_util::future::join;
 use metadata::PartitionId;
 use partition::{BatchSource, TxnGuard};
 use record::{BatchHeader, EndTxnMarker};
@@ -28,6 +29,7 @@ use crate::append::appender::Appender;
 use crate::partitions::passes::pause_between_passes;
 use crate::partitions::table::Partitions;
 use crate::producers::limiter::ProducerLimiter;
+use crate::read::lookups::OffsetLookup;
 
 /// How often the gauges of open transactions are updated.
 const GAUGE_INTERVAL: Duration = Duration::from_secs(1);
@@ -98,6 +100,7 @@ pub struct TransactionWriter {
     partitions: Partitions,
     producers: Rc<ProducerLimiter>,
     appender: Rc<Appender>,
+    lookups: Rc<OffsetLookup>,
     verifications: VerificationQueues,
 }
 
@@ -107,12 +110,14 @@ impl TransactionWriter {
         partitions: &Partitions,
         producers: &Rc<ProducerLimiter>,
         appender: &Rc<Appender>,
+        lookups: &Rc<OffsetLookup>,
     ) -> Rc<TransactionWriter> {
         Rc::new(TransactionWriter {
             shard: shard.clone(),
             partitions: partitions.clone(),
             producers: producers.clone(),
             appender: appender.clone(),
+            lookups: lookups.clone(),
             verifications: VerificationQueues::default(),
         })
     }
@@ -127,8 +132,49 @@ impl TransactionWriter {
         self.write_markers_at(markers, wall_clock_ms(), time_limit).await
     }
 
-    /// [`TransactionWriter::write_markers`] with the markers' timestamp.
-    pub async fn write_markers_at(
+    /// Like [`TransactionWriter::write_markers`], with the markers' timestamp, and without the
+    /// markers that [`partition::PartitionState::omit_marker`] leaves out.
+    pub async fn end_transactions(
+        &self,
+        markers: Vec<(PartitionId, TxnMarker)>,
+        timestamp_ms: i64,
+        time_limit: Duration,
+    ) -> Vec<Result<(), AppendError>> {
+        let omit = |(id, marker): &(PartitionId, TxnMarker)| {
+            let partition = self.partitions.get(*id)?;
+            let mut state = partition.state.borrow_mut();
+            if !state.omit_marker(marker.producer_id) {
+                return None;
+            }
+            Some((*id, partition.clone(), state.leadership_generation()))
+        };
+        let omissions = Vec::from_iter(markers.iter().map(omit));
+        let omitted = Vec::from_iter(omissions.iter().flatten().map(|(id, ..)| *id));
+        let needed = markers.iter().zip(&omissions).filter(|(_, omission)| omission.is_none());
+        let needed = needed.map(|(marker, _)| *marker).collect();
+
+        // The transaction may be open on a newer leader, or again if an earlier marker is lost.
+        let confirmation = self.lookups.unconfirmed(&omitted);
+        let (written, unconfirmed) =
+            join(self.write_markers_at(needed, timestamp_ms, time_limit), confirmation).await;
+
+        let mut written = written.into_iter();
+        let results = omissions.into_iter().map(|omission| match omission {
+            None => {
+                written.next().expect("every marker has a result").map(drop).map_err(|it| it.error)
+            }
+            Some((id, partition, generation)) => {
+                let still_leads = partition.state.borrow().leadership_generation() == generation;
+                match still_leads && !unconfirmed.contains(&id) {
+                    true => Ok(()),
+                    false => Err(AppendError::NotLeader),
+                }
+            }
+        });
+        results.collect()
+    }
+
+    async fn write_markers_at(
         &self,
         markers: Vec<(PartitionId, TxnMarker)>,
         timestamp_ms: i64,

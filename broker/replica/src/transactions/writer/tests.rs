@@ -231,3 +231,43 @@ fn a_marker_that_overtakes_a_batch_stops_it_although_its_fence_is_dropped() {
         assert_eq!(begin(&bench, 2).await, 1);
     });
 }
+
+/// Aborts a transaction as its coordinator does, and returns the end of the log.
+async fn abort(bench: &Bench, producer_id: i64) -> i64 {
+    let markers = vec![(ID, marker(producer_id, false))];
+    let abort = bench.shard.transactions.end_transactions(markers, 1_000, TIME_LIMIT);
+    bench.run_with(abort).await.remove(0).unwrap();
+    bench.shard.partitions.get(ID).unwrap().state.borrow().log_end_offset()
+}
+
+#[test]
+fn a_topic_that_requires_conditions_gets_only_the_markers_of_its_open_transactions() {
+    on_a_shard(|bench| async move {
+        begin(&bench, 1).await;
+        bench.set_conditional_append("required").await;
+        let rejected = send(&bench, (2, 0), async { Ok(()) }).await;
+        assert!(matches!(rejected, Err(AppendError::InvalidRecord { .. })), "{rejected:?}");
+        assert_eq!(abort(&bench, 2).await, 1);
+
+        assert_eq!(abort(&bench, 1).await, 2);
+        assert_eq!(visible(&bench, 0).await, (2, vec![(1, 0)]));
+        assert_eq!(abort(&bench, 1).await, 2, "a repeated marker");
+
+        bench.set_conditional_append("allowed").await;
+        assert_eq!(abort(&bench, 2).await, 3);
+    });
+}
+
+#[test]
+fn a_batch_that_was_verified_before_an_omitted_marker_opens_no_transaction() {
+    on_a_shard(|bench| async move {
+        bench.set_conditional_append("required").await;
+        let verification = async {
+            assert_eq!(abort(&bench, 1).await, 0);
+            bench.set_conditional_append("allowed").await;
+            Ok(())
+        };
+        let late = send(&bench, (1, 0), verification).await;
+        assert!(matches!(late, Err(AppendError::Sequence(SequenceError::NotVerified))), "{late:?}");
+    });
+}
