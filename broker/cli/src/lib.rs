@@ -61,6 +61,7 @@ mod profile;
 mod progress;
 mod question;
 mod quota;
+mod record_dumps;
 mod record_json;
 mod recover;
 mod remove;

@@ -4,7 +4,7 @@
 //! A key or value in hex or base64 has a field that names the encoding.
 
 use crate::encoding::{Encoding, Field, Transcoder};
-use crate::time_grammar;
+use crate::{record_dumps, time_grammar};
 use anyhow::{Context, Result, anyhow, bail};
 use clap::ValueEnum;
 use client::ReadRecord;
@@ -73,16 +73,19 @@ fn write_bytes(bytes: &Option<Vec<u8>>) -> Value {
 /// An error completes a sentence that begins with the line's number.
 pub fn read(line: &[u8]) -> Result<InputRecord> {
     const REMEDY: &str = "write one object on each line, as `jq -c` does";
-    let fields = match serde_json::from_slice(line) {
+    let mut fields = match serde_json::from_slice(line) {
         Ok(Value::Object(fields)) => fields,
         _ if line.trim_ascii_start().starts_with(b"[") => bail!(
             "is not a JSON object, but begins an array; write one object on each line, as \
              `jq -c '.[]'` does"
         ),
         Ok(_) => bail!("is not a JSON object; {REMEDY}"),
-        Err(_) if str::from_utf8(line).is_err() => bail!("is not UTF-8; save the input as UTF-8"),
+        Err(_) if str::from_utf8(line).is_err() => record_dumps::parse_binary_kcat(line)
+            .context("is not UTF-8; save the input as UTF-8")?,
         Err(error) => bail!("is not valid JSON from column {}; {REMEDY}", error.column()),
     };
+    record_dumps::translate(line, &mut fields)?;
+
     // A missing or misspelt field must not become a tombstone.
     if !fields.contains_key("value") {
         bail!("has no field `value`; write \"value\": null for a tombstone");
@@ -202,7 +205,7 @@ mod tests {
             ("[", "begins an array"),
             (r#" [{"value":"a"}]"#, "jq -c '.[]'"),
             (r#"{"value":"a","timestamp":1767225600}"#, "write 1767225600000 for 2026-01-01T"),
-            (r#"{"payload":"a"}"#, "no field `value`"),
+            (r#"{"body":"a"}"#, "no field `value`"),
             (r#"{"value":"a","Key":"b"}"#, "unknown field `Key`"),
             (r#"{"value":[256]}"#, "list of bytes"),
             (r#"{"value":{"a":1}}"#, "quote it"),

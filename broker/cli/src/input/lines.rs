@@ -17,7 +17,7 @@ use std::sync::mpsc::{Receiver, SyncSender, TryRecvError, sync_channel};
 const BLOCK_BYTES: usize = 64 * 1024;
 const BLOCKS_AHEAD: usize = 32;
 /// The default socket.request.max.bytes. Shorter lines are still subject to max.message.bytes.
-const LINE_BYTES_MAX: usize = 100 * 1024 * 1024;
+pub(super) const LINE_BYTES_MAX: usize = 100 * 1024 * 1024;
 
 #[derive(Debug, PartialEq, Eq)]
 pub enum Input {

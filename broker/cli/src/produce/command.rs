@@ -5,7 +5,7 @@
 use crate::command::{Connect, Output};
 use crate::encoding::{EncodingFlags, Field, SchemaFlags, Transcoder};
 use crate::error_format::with_clause;
-use crate::input::{Input, Lines};
+use crate::input::{IndentedObjects, Input, Lines};
 use crate::output::{done, file_size, note};
 use crate::position::now_ms;
 use crate::progress;
@@ -69,7 +69,7 @@ pub struct Args {
 enum InputFormat {
     /// A value, or a key and a value with --key-separator
     Text,
-    /// A record as `consume -o json` prints it
+    /// A record as `consume -o json`, `kcat -J` or `rpk topic consume` prints it
     Json,
 }
 
@@ -149,6 +149,7 @@ fn copy(
 ) -> Result<()> {
     let (mut number, mut shown, mut has_noted) = (0u64, None, false);
     let (mut skipped, mut has_doubted) = (0u64, false);
+    let mut objects = IndentedObjects::default();
     let ended = loop {
         if shown.replace(writer.written()) != Some(writer.written()) {
             progress.set_message(format!("{} records acknowledged", writer.written()));
@@ -159,7 +160,7 @@ fn copy(
                 writer.flush()?;
                 continue;
             }
-            Ok(Input::End) => break Ok(()),
+            Ok(Input::End) => break objects.finish(),
             Err(error) => break Err(error),
         };
         number += 1;
@@ -169,6 +170,15 @@ fn copy(
             progress.suspend(|| note(&format!("millrace: {message}")));
         }
         progress.inc(line.len() as u64 + 1);
+        let complete = match args.input {
+            InputFormat::Text => Ok(Some((number, line))),
+            InputFormat::Json => objects.push(number, line),
+        };
+        let (number, line) = match complete {
+            Ok(Some(complete)) => complete,
+            Ok(None) => continue,
+            Err(error) => break Err(error),
+        };
         let mut record = match record_of(&line, args, transcoder) {
             Ok(Some(record)) => record,
             Ok(None) => {

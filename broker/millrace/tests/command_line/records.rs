@@ -53,6 +53,24 @@ fn produce_stores_exactly_the_json_that_consume_prints() {
 }
 
 #[test]
+fn produce_stores_the_indented_records_of_rpk_and_the_lines_of_kcat() {
+    let shell = Shell::start(&["log.retention.ms=-1"]);
+    let rpk = serde_json::json!({
+        "topic": "t", "key": "a", "value": "1", "headers": [{"key": "h", "value": "x"}],
+        "timestamp": 5, "partition": 0, "offset": 0,
+    });
+    let kcat =
+        r#"{"offset":1,"tstype":"create","ts":6,"headers":["h","y"],"key":"b","payload":"2"}"#;
+    shell.write("dump", format!("{rpk:#}\n{kcat}\n").as_bytes());
+    shell.write("cut", format!("{rpk:#}\n{{\n  \"value\": \"3\"\n").as_bytes());
+    shell.transcript(&[
+        "millrace produce t -i json < dump => 2 records written",
+        "millrace consume t --format '%k %s %h;' == a 1 h=x;b 2 h=y;",
+        "millrace produce t -i json < cut !> line 15 begins an object",
+    ]);
+}
+
+#[test]
 fn a_timestamp_in_seconds_is_rejected_unless_the_record_is_a_copy() {
     let shell = Shell::start(&["log.retention.ms=-1"]);
     shell.write("new", br#"{"value":"a","timestamp":1767225600}"#);
