@@ -51,6 +51,7 @@ fn active_tasks(tasks: &[Partition], group: &Group) -> Vec<Vec<Partition>> {
         is_stateful: tasks.iter().map(|(topic, _)| is_stateful(*topic)).collect(),
         subtopologies: tasks.iter().map(|(topic, _)| *topic).collect(),
         standby_replicas: 0,
+        reports: Vec::new(),
         members: members.collect(),
     });
     assigned.iter().map(|it| it.active.iter().map(|task| tasks[*task]).collect()).collect()

@@ -8,6 +8,7 @@
 mod churn_tests;
 mod exchanges;
 mod failover;
+mod local_state;
 #[cfg(test)]
 mod movement_tests;
 mod nested_bins;
@@ -22,6 +23,7 @@ mod subscribers;
 mod tests;
 mod uniform;
 
+pub(crate) use local_state::StateReport;
 pub(crate) use range::range;
 pub(crate) use simple::simple;
 pub(crate) use spec::{MemberSpec, Partition, Spec};

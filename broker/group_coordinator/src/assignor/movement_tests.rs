@@ -103,6 +103,7 @@ fn a_failover_restores_no_task_if_the_shares_are_whole_numbers() {
                 is_stateful: vec![true; size * subtopologies],
                 subtopologies: (0..size * subtopologies).map(|task| task / size).collect(),
                 standby_replicas: 1,
+                reports: Vec::new(),
                 members: Vec::new(),
             };
             for process in 0..processes {

@@ -1,14 +1,15 @@
 //! The `sticky` task assignor of streams groups (KIP-1071).
 //!
 //! The active tasks of each subtopology, the stateful tasks and all tasks are each balanced over
-//! processes and members. A task stays where it was active, else goes where it had a standby,
-//! because the state is there. The replicas of one task are on different processes, so a task has
-//! fewer standbys than configured if there are too few processes.
+//! processes and members. A task stays where it was active, else goes where it had a standby or
+//! where a member reports its state. The replicas of one task are on different processes, so a task
+//! has fewer standbys than configured if there are too few processes.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeSet, BinaryHeap};
 
 use super::failover::Failover;
+use super::local_state::{LocalState, StateReport};
 use super::nested_bins::NestedBins;
 use super::spread::Item;
 
@@ -23,6 +24,7 @@ pub(crate) struct TaskSpec {
     pub(crate) subtopologies: Vec<usize>,
     pub(crate) standby_replicas: usize,
     pub(crate) members: Vec<TaskMember>,
+    pub(crate) reports: Vec<StateReport>,
 }
 
 #[derive(Clone, Debug)]
@@ -50,6 +52,7 @@ pub(crate) fn sticky_tasks(spec: &TaskSpec) -> Vec<Tasks> {
     }
     let mut assignor = Assignor {
         spec,
+        local_state: LocalState::new(spec),
         processes,
         tasks: vec![Tasks::default(); spec.members.len()],
         replicas: vec![Vec::new(); spec.is_stateful.len()],
@@ -61,6 +64,7 @@ pub(crate) fn sticky_tasks(spec: &TaskSpec) -> Vec<Tasks> {
 
 struct Assignor<'a> {
     spec: &'a TaskSpec,
+    local_state: LocalState<'a>,
     /// The members of each process.
     processes: Vec<Vec<usize>>,
     tasks: Vec<Tasks>,
@@ -78,19 +82,25 @@ impl Assignor<'_> {
             }
             previous.standby.iter().for_each(|task| history[*task].standbys.push(member));
         }
+        self.local_state.add_to(&mut history, &self.processes);
+
         // Stateless tasks are cheap to move, so they come last and even out the total.
         let (stateful, stateless): (Vec<_>, Vec<_>) =
             (0..history.len()).partition(|task| spec.is_stateful[*task]);
-        let (mut members, mut owners) = (NestedBins::new(&self.processes), Vec::new());
-        for tasks in [stateful, stateless] {
-            let items =
-                Vec::from_iter(tasks.iter().map(|task| std::mem::take(&mut history[*task])));
+        let mut members = NestedBins::new(&self.processes);
+        let mut owners = vec![0; history.len()];
+        for tasks in [&stateful, &stateless] {
+            let items = Vec::from_iter(tasks.iter().map(|task| history[*task].clone()));
             let rows =
                 tasks.chunk_by(|one, next| spec.subtopologies[*one] == spec.subtopologies[*next]);
             let lengths = Vec::from_iter(rows.map(<[_]>::len));
-            owners.extend(tasks.into_iter().zip(members.spread(&items, &lengths)));
+            for (task, member) in tasks.iter().zip(members.spread(&items, &lengths)) {
+                owners[*task] = member;
+            }
         }
-        owners.into_iter().for_each(|(task, member)| self.add(task, member));
+
+        self.local_state.avoid_restores(&mut owners, &history);
+        stateful.into_iter().chain(stateless).for_each(|task| self.add(task, owners[task]));
     }
 
     fn assign_standbys(&mut self) {
@@ -119,15 +129,26 @@ impl Assignor<'_> {
         mut admit: impl FnMut(usize, usize) -> bool,
     ) {
         let spec = self.spec;
-        for (member, TaskMember { process, previous }) in spec.members.iter().enumerate() {
-            for &task in previous.active.iter().chain(&previous.standby) {
-                let placed = &self.replicas[task];
-                let is_wanted = spec.is_stateful[task] && placed.len() < replicas;
-                let fits = !placed.contains(process) && self.load(member) < quota;
-                if is_wanted && fits && admit(task, *process) {
-                    self.add(task, member);
-                }
+        let mut keep = |assignor: &mut Self, task: usize, member: usize| {
+            let process = spec.members[member].process;
+            let placed = &assignor.replicas[task];
+            let is_wanted = spec.is_stateful[task] && placed.len() < replicas;
+            let fits = !placed.contains(&process) && assignor.load(member) < quota;
+            if is_wanted && fits && admit(task, process) {
+                assignor.add(task, member);
             }
+        };
+        for (member, TaskMember { previous, .. }) in spec.members.iter().enumerate() {
+            for &task in previous.active.iter().chain(&previous.standby) {
+                keep(self, task, member);
+            }
+        }
+
+        // The threads of a process share its state directory.
+        for (task, process) in Vec::from_iter(self.local_state.holders()) {
+            let threads = self.processes[process].iter().copied();
+            let member = threads.min_by_key(|it| self.load(*it)).expect("a process has members");
+            keep(self, task, member);
         }
     }
 

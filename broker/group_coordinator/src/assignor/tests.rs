@@ -59,7 +59,7 @@ fn task_spec() -> impl Strategy<Value = TaskSpec> {
             };
             let members = members.into_iter().map(member).collect();
             let subtopologies = (0..TASKS).map(|task| task / 5).collect();
-            TaskSpec { is_stateful, subtopologies, standby_replicas, members }
+            TaskSpec { is_stateful, subtopologies, standby_replicas, members, reports: Vec::new() }
         },
     )
 }
@@ -174,6 +174,7 @@ fn the_task_of_a_departed_member_goes_to_its_standby() {
         is_stateful: vec![true; 4],
         subtopologies: vec![0; 4],
         standby_replicas: 1,
+        reports: Vec::new(),
         members,
     };
     let active: Vec<_> = sticky_tasks(&spec).into_iter().map(|tasks| tasks.active).collect();

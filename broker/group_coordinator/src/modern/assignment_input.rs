@@ -7,7 +7,9 @@ use std::sync::Arc;
 use coordinator_core::{ClusterMetadata, TopicMetadata};
 
 use super::target::assignor_name;
-use super::{GroupType, ModernGroup, Source, StreamsMember, Subscription, Units, streams};
+use super::{
+    GroupType, ModernGroup, Source, StreamsMember, Subscription, TaskOffset, Units, streams,
+};
 use crate::Settings;
 use crate::assignor::{self, MemberSpec, Partition, Spec};
 
@@ -26,6 +28,7 @@ pub(super) struct MemberInput {
     pub(super) id: Arc<str>,
     pub(super) subscription: Arc<Subscription>,
     pub(super) streams: Option<Arc<StreamsMember>>,
+    pub(super) task_offsets: Option<Arc<[TaskOffset]>>,
     /// The previous target.
     pub(super) target: Units,
 }
@@ -57,6 +60,7 @@ impl AssignmentInput {
             id: id.clone(),
             subscription: member.subscription.clone(),
             streams: member.streams.clone(),
+            task_offsets: group.task_offsets.get(id).cloned(),
             target: group.targets.get(id).cloned().unwrap_or_default(),
         });
         let matches = group.regexes.iter();

@@ -11,13 +11,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, LazyLock};
 
+use super::change::names_bytes;
 use super::liveness::MemberTimer;
 use super::streams::StreamsState;
 use super::target::PendingTarget;
 use super::unit::differences;
 use super::{
     Change, CurrentAssignment, GroupEpoch, GroupType, MemberMetadata, MemberState, ResolvedRegex,
-    Subscription, TargetEpoch, TaskRole, Topology, Unit, Units,
+    Subscription, TargetEpoch, TaskOffset, TaskRole, Topology, Unit, Units,
 };
 use crate::{GroupError, GroupState, Rejection};
 
@@ -60,6 +61,8 @@ pub(crate) struct ModernGroup {
     pub(super) regex_checks: BTreeMap<Arc<str>, (i64, i64)>,
     pub(super) pending_target: Option<PendingTarget>,
     pub(super) streams: StreamsState,
+    /// The last report of each member of a streams group. It is not stored, but counts in `bytes`.
+    pub(super) task_offsets: BTreeMap<Arc<str>, Arc<[TaskOffset]>>,
 }
 
 impl ModernGroup {
@@ -165,6 +168,14 @@ impl ModernGroup {
         inverse
     }
 
+    /// Replaces or removes the task offsets that a member has reported.
+    pub(super) fn set_task_offsets(&mut self, id: Arc<str>, new: Option<Arc<[TaskOffset]>>) {
+        let bytes = |offsets: &[TaskOffset]| names_bytes(offsets.iter().map(|it| &it.subtopology));
+        self.bytes += new.as_deref().map_or(0, bytes);
+        let old = set(&mut self.task_offsets, id, new);
+        self.bytes -= old.as_deref().map_or(0, bytes);
+    }
+
     fn set_member(
         &mut self,
         id: Arc<str>,
@@ -173,6 +184,8 @@ impl ModernGroup {
         if let Some(new) = &mut new {
             new.subscription = self.subscribe(&new.subscription);
             self.classic_members += usize::from(new.classic.is_some());
+        } else {
+            self.set_task_offsets(id.clone(), None);
         }
         let instance_id = new.as_ref().and_then(|new| new.instance_id.clone());
         let old = set(&mut self.members, id.clone(), new);
@@ -259,6 +272,10 @@ impl ModernGroup {
         let mut rebuilt = ModernGroup::new(id.clone(), self.group_type);
         for change in self.records() {
             rebuilt.apply(change);
+        }
+        for (member, offsets) in &self.task_offsets {
+            assert!(self.members.contains_key(member), "task offsets of {id}");
+            rebuilt.set_task_offsets(member.clone(), Some(offsets.clone()));
         }
         let indexes = |it: &ModernGroup| {
             let counts = (it.bytes, it.classic_members, it.regex_users.clone(), it.topics.clone());

@@ -52,6 +52,7 @@ pub(super) fn heartbeat(
     if request.group_type == GroupType::Streams {
         streams::update_topology(operation, &request)?;
         check_memory(operation, bytes_before)?;
+        keep_task_offsets(operation, &request, bytes_before);
         response.streams = streams::update_target(operation, &request, updated.task_inputs)?;
     } else {
         check_memory(operation, bytes_before)?;
@@ -74,6 +75,20 @@ pub(super) fn heartbeat(
         streams::add_endpoints(group, &request, operation.cx.metadata, &mut response.streams);
     }
     Ok(response)
+}
+
+/// Keeps a member's task offsets if there is memory. They only save restores, so a lack of memory
+/// does not fail the heartbeat.
+fn keep_task_offsets(
+    operation: &mut Operation<'_, '_>,
+    request: &GroupHeartbeatRequest,
+    bytes_before: usize,
+) {
+    let Some(offsets) = &request.streams.task_offsets else { return };
+    operation.group.set_task_offsets(request.member_id.clone(), Some(offsets.clone()));
+    if check_memory(operation, bytes_before).is_err() {
+        operation.group.set_task_offsets(request.member_id.clone(), None);
+    }
 }
 
 /// Makes room for a joining member. A static member takes over its predecessor's assignment, which

@@ -86,8 +86,18 @@ pub struct StreamsHeartbeat {
     pub process_id: Option<Arc<str>>,
     pub endpoint: Option<(Arc<str>, u16)>,
     pub tags: Option<Vec<(Arc<str>, Arc<str>)>>,
+    pub task_offsets: Option<Arc<[TaskOffset]>>,
     pub endpoints_epoch: i32,
     pub shutdown_application: bool,
+}
+
+/// A task whose state a member has on its disk.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct TaskOffset {
+    pub subtopology: Arc<str>,
+    pub partition: i32,
+    /// The sum of the changelog offsets that the state covers.
+    pub offset: i64,
 }
 
 /// Topics for a regular expression: all of them in [`crate::Response::ResolveRegex`], and those

@@ -4,8 +4,9 @@
 //! - `set KEY VALUE` before any other command; `type consumer|share|streams` for new clients;
 //!   `topic NAME PARTITIONS` (0 deletes); `config KEY VALUE`; `log` toggles printing records.
 //! - `beat C [topics=a,b] [regex=PREFIX] [instance=I] [assignor=A] [topology=T] [topology-epoch=N]
-//!   [process=P] [endpoint=HOST] [shutdown] [epoch=N] [busy] [lost]`. The client first puts its
-//!   last assignment into use, unless it is `busy`. It never sees a `lost` response.
+//!   [process=P] [endpoint=HOST] [shutdown] [epoch=N] [busy] [lost] [state=0,1]`. The client first
+//!   puts its last assignment into use, unless it is `busy`. It never sees a `lost` response. It
+//!   reports the `state` of these tasks of the first subtopology.
 //! - `classic join C [instance=I] [type=T]`, `classic sync C [C=0,1 ...] [userdata]`,
 //!   `classic beat C`, `classic leave C`.
 //! - `commit C PARTITION [epoch=N] [v8]`, `fetch C [epoch=N]`; client `-` is not a member.
@@ -182,6 +183,12 @@ impl Script {
             streams.topology = Some(Arc::new(Topology { epoch, ..client::topology(text) }));
         }
         streams.endpoint = words.text("endpoint").map(|host| (host.into(), 80));
+        let task = |text: &str| TaskOffset {
+            subtopology: "0".into(),
+            partition: text.parse().unwrap(),
+            offset: 1,
+        };
+        streams.task_offsets = words.text("state").map(|list| list.split(',').map(task).collect());
         streams.shutdown_application = words.has("shutdown");
         if !words.has("busy") {
             client.apply();
@@ -294,4 +301,5 @@ testkit::transcripts!(
     standbys_take_over_from_a_failed_process,
     threads_of_one_process_never_share_a_task,
     a_static_member_keeps_its_tasks_across_a_restart,
+    tasks_return_to_the_members_that_report_their_state,
 );

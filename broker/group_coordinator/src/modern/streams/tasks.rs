@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::Topology;
-use crate::assignor::{TaskMember, TaskSpec, Tasks, sticky_tasks};
+use crate::assignor::{StateReport, TaskMember, TaskSpec, Tasks, sticky_tasks};
 use crate::modern::assignment_input::MemberInput;
 use crate::modern::{ModernGroup, Source, TaskRole, Units};
 
@@ -36,17 +36,32 @@ impl TaskInput {
             first_task.push(tasks.len());
             tasks.extend((0..*count).map(|partition| (subtopology, partition)));
         }
+        let task_of = |subtopology: &Arc<str>, partition: i32| {
+            let position = topology.position(subtopology)?;
+            let exists = (0..self.counts[position]).contains(&partition);
+            exists.then(|| first_task[position] + partition as usize)
+        };
+
         let (mut processes, mut members) = (BTreeMap::new(), Vec::new());
+        let mut reports = Vec::new();
         for member in inputs {
             let mut previous = Tasks::default();
             for unit in &member.target {
                 if let Source::Tasks(role, subtopology) = &unit.source
-                    && let Some(position) = topology.position(subtopology)
-                    && (0..self.counts[position]).contains(&unit.partition)
+                    && let Some(task) = task_of(subtopology, unit.partition)
                 {
                     let is_active = *role == TaskRole::Active;
                     let list = if is_active { &mut previous.active } else { &mut previous.standby };
-                    list.push(first_task[position] + unit.partition as usize);
+                    list.push(task);
+                }
+            }
+            for reported in member.task_offsets.as_deref().unwrap_or_default() {
+                if let Some(task) = task_of(&reported.subtopology, reported.partition) {
+                    reports.push(StateReport {
+                        task,
+                        member: members.len(),
+                        offset: reported.offset,
+                    });
                 }
             }
             let (process_id, next) =
@@ -62,6 +77,7 @@ impl TaskInput {
             is_stateful: tasks.iter().map(|(it, _)| !it.changelog_topics.is_empty()).collect(),
             standby_replicas: self.standby_replicas,
             members,
+            reports,
         };
         let unit =
             |role, task: usize| Source::Tasks(role, tasks[task].0.id.clone()).unit(tasks[task].1);

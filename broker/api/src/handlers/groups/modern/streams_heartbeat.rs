@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use group_coordinator::{
     CopartitionGroup, EndpointPartitions, GroupHeartbeatRequest, GroupHeartbeatResponse, GroupType,
-    InternalTopic, Source, StreamsHeartbeat, StreamsStatus, Subtopology, TaskRole, Topology, Units,
-    by_source,
+    InternalTopic, Source, StreamsHeartbeat, StreamsStatus, Subtopology, TaskOffset, TaskRole,
+    Topology, Units, by_source,
 };
 use metadata::{FormatVersion, INTERNAL_TOPICS};
 use protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
@@ -24,7 +24,7 @@ use crate::request_context::{CommitError, RequestContext};
 
 /// How long a heartbeat waits for topic creation. The next heartbeat tries again.
 const CREATE_TIMEOUT: Duration = Duration::from_secs(2);
-/// First version whose clients report the offsets of their tasks, which the assignor does not use.
+/// First version whose clients report the offsets of their tasks.
 const TASK_OFFSETS_FROM: i16 = 1;
 /// Kafka's default. With 0, clients would report those offsets in every heartbeat.
 const TASK_OFFSET_INTERVAL_MS: i32 = 60_000;
@@ -85,6 +85,7 @@ fn convert_request(
             process_id: nullable_text(&request.process_id),
             endpoint: request.user_endpoint.map(|endpoint| (text(&endpoint.host), endpoint.port)),
             tags: request.client_tags.as_deref().map(sorted_pairs),
+            task_offsets: request.task_offsets.map(|all| all.iter().map(task_offset).collect()),
             endpoints_epoch: request.endpoint_information_epoch,
             shutdown_application: request.shutdown_application,
         },
@@ -100,6 +101,14 @@ fn units(
         let source = Source::Tasks(role, text(&tasks.subtopology_id));
         tasks.partitions.into_iter().map(move |partition| source.unit(partition))
     })
+}
+
+fn task_offset(task: &received::TaskOffset) -> TaskOffset {
+    TaskOffset {
+        subtopology: text(&task.subtopology_id),
+        partition: task.partition,
+        offset: task.offset,
+    }
 }
 
 /// Sorted, because members must not differ merely in the order of a hash map.
