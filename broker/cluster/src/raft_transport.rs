@@ -130,6 +130,7 @@ impl RaftReceiver {
             if !message.entries.is_empty() && self.leadership.is_hold_limit_reached(group) {
                 continue;
             }
+            self.leadership.note_message(group, NodeId(from.node));
             self.admission.admit_entries(group, &mut message);
             match self.follower.step(group, message) {
                 Ok(()) | Err(StepError::NotMember { .. } | StepError::Stopped) => {}

@@ -54,6 +54,7 @@ pub use acks::append_part::{AppendPart, AppendResponse, Appended, Origin};
 pub use append::appender::Appender;
 pub use append::check::{AppendCheck, BatchScanner, PendingCheck, ValidRecords};
 pub use append::stopwatch::ProduceStopwatch;
+pub use append::times::AppendTimes;
 pub use append::validation::BatchScan;
 pub use apply::extent_replay::{ExtentReplay, UnreadableExtent};
 pub use apply::handover_stages::HandoverStages;

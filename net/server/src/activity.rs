@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use limiter::{Requester, Sender};
 use protocol::{ApiKey, ErrorCode};
+use runtime::recorder::ConnectionWaits;
 use runtime::time::Instant;
 
 /// Rates cover the current period and the one before it.
@@ -46,6 +47,8 @@ pub struct Activity {
     pub muted_for: Duration,
     /// No request starts before this time.
     pub muted_until: Option<Instant>,
+    /// How long the request that is starting was held back, for the flight recorder.
+    pub waits: ConnectionWaits,
     period: u64,
     current: Traffic,
     previous: Traffic,

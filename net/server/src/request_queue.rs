@@ -83,6 +83,11 @@ impl<F: Future<Output = Reply>> RequestQueue<F> {
         self.requests.is_empty()
     }
 
+    /// Whether requests are running, and are of the kind that overlaps.
+    pub fn overlaps(&self) -> bool {
+        self.running > 0 && self.pipelining == Pipelining::Overlap
+    }
+
     /// Whether a request of this kind may start alongside those in progress.
     pub fn may_start(&self, pipelining: Pipelining) -> bool {
         let overlaps = (self.pipelining, pipelining) == (Pipelining::Overlap, Pipelining::Overlap);

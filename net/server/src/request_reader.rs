@@ -18,6 +18,7 @@ use bytes::{Bytes, BytesMut};
 use protocol::RequestHeader;
 use runtime::{
     net::TcpStream,
+    recorder::ConnectionWaits,
     task::yield_if_needed,
     time::{Instant, sleep_until, timeout},
 };
@@ -97,6 +98,10 @@ where
                 self.end_round().await;
             }
             yield_if_needed().await;
+        }
+        if started > 0 {
+            // Requests that were read together share the waits of the earlier ones.
+            info.activity.borrow_mut().waits = ConnectionWaits::default();
         }
         buffer.release_if_empty(&shard.pool, &self.account);
         Ok(())
@@ -206,14 +211,7 @@ where
     /// Waits until a request of this kind may be started.
     async fn may_start(&self, pipelining: Pipelining) {
         loop {
-            poll_fn(|_| match self.has_room_for_request(pipelining) {
-                true => Poll::Ready(()),
-                false => {
-                    self.account.offer_overdraft();
-                    Poll::Pending
-                }
-            })
-            .await;
+            self.wait_for_room(pipelining).await;
             // A frame that was admitted before the mute would keep its memory from other clients.
             let muted_until = self.connection.info.activity.borrow().muted_until;
             let Some(until) = muted_until.filter(|_| !self.account.has_reservation()) else {
@@ -224,9 +222,30 @@ where
         }
     }
 
+    fn wait_for_room(&self, pipelining: Pipelining) -> impl Future<Output = ()> {
+        let mut blocked_at = None;
+        poll_fn(move |_| {
+            let activity = &self.connection.info.activity;
+            if self.has_room_for_request(pipelining) {
+                if let Some(blocked_at) = blocked_at {
+                    activity.borrow_mut().waits.earlier_requests_ns += nanos_since(blocked_at);
+                }
+                return Poll::Ready(());
+            }
+
+            if blocked_at.is_none() {
+                blocked_at = Some(Instant::recent());
+                activity.borrow_mut().waits.follows_produces = self.requests.borrow().overlaps();
+            }
+            self.account.offer_overdraft();
+            Poll::Pending
+        })
+    }
+
     /// Ends the mute at `until`. Returns earlier if it is lifted or extended.
     async fn wait_out_mute(&self, until: Instant) {
         let (activity, mut timer) = (&self.connection.info.activity, pin!(sleep_until(until)));
+        let began = Instant::recent();
         poll_fn(|cx| {
             if activity.borrow().muted_until == Some(until) {
                 ready!(timer.as_mut().poll(cx));
@@ -235,6 +254,7 @@ where
             Poll::Ready(())
         })
         .await;
+        activity.borrow_mut().waits.quota_ns += nanos_since(began);
     }
 
     fn has_room_for_request(&self, pipelining: Pipelining) -> bool {
@@ -315,4 +335,8 @@ where
         })
         .await;
     }
+}
+
+fn nanos_since(time: Instant) -> u64 {
+    (Instant::recent() - time).as_nanos() as u64
 }

@@ -15,18 +15,15 @@ pub struct AwaitedFollowers {
 }
 
 impl<W: FrameLog> RaftShard<W> {
-    /// Whom the leader of a group last waited for. Under back-pressure, that is the follower which
-    /// lags.
+    /// Whom the leader of a group last waited for.
     pub fn awaited_followers(&self, raft_group: RaftGroupId) -> AwaitedFollowers {
         let state = self.state.borrow();
-        let Some(group) = state.groups.get(&raft_group).filter(|it| it.is_leader()) else {
-            return AwaitedFollowers::default();
-        };
-        match group.lagging_follower() {
-            None => group.responses.awaited,
-            lagging => {
-                AwaitedFollowers { committed: lagging, staged: lagging, replicated: lagging }
-            }
-        }
+        let group = state.groups.get(&raft_group).filter(|it| it.is_leader());
+        group.map(|group| group.responses.awaited).unwrap_or_default()
+    }
+
+    /// The follower whose lag makes the leader of a group hold back new batches.
+    pub fn lagging_follower(&self, raft_group: RaftGroupId) -> Option<ReplicaId> {
+        self.state.borrow().groups.get(&raft_group)?.lagging_follower()
     }
 }

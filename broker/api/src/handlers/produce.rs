@@ -19,6 +19,8 @@ use protocol::produce::{
 use protocol::{ErrorCode, Uuid};
 use record::BatchHeader;
 use replica::{AppendError, AppendPart, Appended, Origin, Rejected, VerifyError};
+use runtime::recorder::{self, Span, Throttle};
+use runtime::time::Instant;
 use security::QuotaKind;
 use server::{MemoryPermit, Reply};
 
@@ -93,6 +95,9 @@ pub async fn handle(ctx: RequestContext, body: Bytes, mut permit: MemoryPermit) 
     }
     metrics.produce_latency.record(ctx.received.elapsed());
     let throttle_ms = ctx.charge(QuotaKind::ProducerByteRate, request_bytes);
+    if throttle_ms > 0 {
+        record_throttle(&ctx, &request, throttle_ms);
+    }
     if wait {
         let response = write_response(&ctx, &request, &outcomes, throttle_ms);
         return ctx.throttled(Reply::frame(response), throttle_ms);
@@ -100,6 +105,21 @@ pub async fn handle(ctx: RequestContext, body: Bytes, mut permit: MemoryPermit) 
     match outcomes.iter().find_map(failure) {
         Some(code) => Reply::close(format!("a produce without acknowledgement failed: {code}")),
         None => ctx.throttled(Reply::nothing(), throttle_ms),
+    }
+}
+
+/// Tells the flight recorder of a throttle, under the request's first partition.
+#[cold]
+fn record_throttle(ctx: &RequestContext, request: &ProduceRequestView, throttle_ms: i32) {
+    let view = ctx.metadata();
+    if let Some(first) = request.topics().next()
+        && let Some(partition) = first.partitions().next()
+        && let Ok(topic) = find_topic(&view, ctx, first.name, first.topic_id)
+    {
+        let start = Instant::recent();
+        let end = start + Duration::from_millis(throttle_ms.unsigned_abs().into());
+        let span = Span { start, end };
+        recorder::record_throttle(Throttle { topic: topic.id.0, partition: partition.index, span });
     }
 }
 

@@ -9,8 +9,8 @@ use context::Sharded;
 use futures_util::future::join_all;
 use metadata::PartitionId;
 use replica::{
-    AppendPart, AppendResponse, Origin, ProduceStopwatch, ReadLimits, ReadPart, ReplicaShard,
-    RetryTracker,
+    AppendPart, AppendResponse, AppendTimes, Origin, ProduceStopwatch, ReadLimits, ReadPart,
+    ReplicaShard, RetryTracker,
 };
 use runtime::shards::ShardId;
 use runtime::task::yield_if_slice_used;
@@ -21,6 +21,7 @@ use smallvec::SmallVec;
 use super::{Authorized, RequestContext};
 use crate::fetch::session_migration::migrate_session;
 use crate::fetch::{FetchSessions, Fetched, LongPoll, ReadConditions, SessionPartitions};
+use crate::shard::ApiShard;
 
 /// An existing partition.
 #[derive(Clone, Copy, Debug)]
@@ -82,16 +83,28 @@ impl RequestContext {
         origin: Origin,
         timeout: Option<Duration>,
     ) -> Vec<AppendResponse> {
-        let (stopwatch, here) =
-            (ProduceStopwatch::new(self.received, &parts), &self.shard.replicas.appender);
-        if to == self.shard.id {
-            return stopwatch.stop(here, here.append(parts, origin, timeout).await);
-        }
-        let append = self.shard.on(to, move |there| async move {
-            let there = &there.replicas.appender;
-            stopwatch.stop(there, there.append(parts, origin, timeout).await)
-        });
-        stopwatch.stop(here, append.await)
+        let stopwatch = self.stopwatch(&parts);
+        let here = &self.shard.replicas.appender;
+        let times = AppendTimes::default();
+        let responses = if to == self.shard.id {
+            here.append_timed(parts, origin, timeout, Some(&times)).await
+        } else {
+            let append = move |there: Rc<ApiShard>| async move {
+                let there = &there.replicas.appender;
+                let times = AppendTimes::default();
+                let responses = there.append_timed(parts, origin, timeout, Some(&times)).await;
+                stopwatch.stop(there, &times, &responses);
+                responses
+            };
+            self.shard.on(to, append).await
+        };
+        stopwatch.stop(here, &times, &responses);
+        responses
+    }
+
+    /// Must be called before the handler first waits, while the connection's waits are its own.
+    pub(super) fn stopwatch(&self, parts: &[AppendPart]) -> ProduceStopwatch {
+        ProduceStopwatch::new(self.received, self.connection.activity.borrow().waits, parts)
     }
 
     /// Remembers rejected batches that their producers will retry.

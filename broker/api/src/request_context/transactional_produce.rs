@@ -12,7 +12,7 @@ use context::Sharded;
 use futures_util::future::join_all;
 use groups::TransactionVerifier;
 use metadata::{FormatVersion, PartitionId};
-use replica::{AppendPart, AppendResponse, Origin, ProduceStopwatch, TxnProducer, VerifyError};
+use replica::{AppendPart, AppendResponse, AppendTimes, Origin, TxnProducer, VerifyError};
 
 use super::{Authorized, ByShard, RequestContext};
 use crate::shard::ApiShard;
@@ -47,13 +47,16 @@ impl RequestContext {
         };
         let calls = parts.into_iter().map(|(to, parts)| {
             let transaction = transaction.clone();
-            let stopwatch = ProduceStopwatch::new(self.received, &parts);
+            let stopwatch = self.stopwatch(&parts);
             let append = move |there: Rc<ApiShard>| async move {
                 let verify = async |partitions| transaction.verify(&there, partitions).await;
                 let writer = &there.replicas.transactions;
-                let append =
-                    writer.append_verified(parts, origin, timeout, transaction.producer, verify);
-                stopwatch.stop(&there.replicas.appender, append.await)
+                let times = AppendTimes::default();
+                let producer = transaction.producer;
+                let responses =
+                    writer.append_verified(parts, origin, timeout, &times, producer, verify).await;
+                stopwatch.stop(&there.replicas.appender, &times, &responses);
+                responses
             };
             async move {
                 match to == self.shard.id {

@@ -22,7 +22,7 @@ use std::time::Duration;
 
 use config::TopicConfig;
 use context::{Images, ShardContext};
-use metadata::Offset;
+use metadata::{Offset, node_of};
 use partition::BatchSource;
 use raft_group::{ProposeError, WindowFull};
 use record::{BatchHeader, BatchRejection, Scratch, Stored, Validated};
@@ -41,6 +41,7 @@ use crate::append::large_batch::LargeBatches;
 use crate::append::placement::Placement;
 use crate::append::queue::WaitingParts;
 use crate::append::rules::{is_rejected_by_the_log, validate};
+use crate::append::times::AppendTimes;
 use crate::append::validation::Validation;
 use crate::extents::queue::ExtentQueues;
 use crate::extents::route::Route;
@@ -50,6 +51,7 @@ use crate::handles::disk_state::DiskState;
 use crate::handles::raft::{Raft, raft_durability};
 use crate::hooks::hook::Hook;
 use crate::leadership::tracker::LeaderTracker;
+use crate::partitions::lock_times::LockWait;
 use crate::partitions::partition::Partition;
 use crate::partitions::table::Partitions;
 use crate::partitions::waiters::ProduceJoin;
@@ -79,6 +81,7 @@ pub(crate) struct Request<'a> {
     pub producer_clock_ms: i64,
     pub join: &'a Rc<ProduceJoin>,
     pub queued: QueuedAcks,
+    pub times: Option<&'a AppendTimes>,
 }
 
 /// Appends batches to partitions.
@@ -108,11 +111,22 @@ impl Appender {
         origin: Origin,
         time_limit: Option<Duration>,
     ) -> impl Future<Output = Vec<AppendResponse>> {
+        self.append_timed(parts, origin, time_limit, None)
+    }
+
+    /// Like [`Appender::append`], and notes the request's stages in `times`.
+    pub fn append_timed(
+        &self,
+        parts: Vec<AppendPart>,
+        origin: Origin,
+        time_limit: Option<Duration>,
+        times: Option<&AppendTimes>,
+    ) -> impl Future<Output = Vec<AppendResponse>> {
         let source = match origin {
             Origin::Client { .. } => BatchSource::Client,
             Origin::Coordinator => BatchSource::Coordinator,
         };
-        self.append_from(parts, origin, move |_| source, time_limit)
+        self.append_from(parts, origin, move |_| source, time_limit, times)
     }
 
     /// Like [`Appender::append`], with the checks of each part's source.
@@ -122,11 +136,19 @@ impl Appender {
         origin: Origin,
         source_of: impl Fn(&AppendPart) -> BatchSource,
         mut time_limit: Option<Duration>,
+        times: Option<&AppendTimes>,
     ) -> Vec<AppendResponse> {
         let (join, queued) = (&ProduceJoin::new(), QueuedAcks::default());
         let (now_ms, producer_clock_ms) = (wall_clock_ms(), self.producers.clock_ms());
-        let request =
-            Request { origin, source_of: &source_of, now_ms, producer_clock_ms, join, queued };
+        let request = Request {
+            origin,
+            source_of: &source_of,
+            now_ms,
+            producer_clock_ms,
+            join,
+            queued,
+            times,
+        };
         let mut responses = Vec::with_capacity(parts.len());
         let mut waiting = Vec::new();
         let (began, mut is_late) = ((parts.len() > 1).then(Instant::now), false);
@@ -154,12 +176,18 @@ impl Appender {
             time_limit = time_limit.map(|time_limit| time_limit.saturating_sub(queued.elapsed()));
         }
         self.producers.bound_producers();
+        if let Some(times) = request.times {
+            times.note_appended();
+        }
         // While one part waited for room, earlier parts may have been lost with the leadership. The
         // join is then complete, but the results must still be checked.
         if let Some(time_limit) = time_limit.filter(|_| !responds_early(origin))
             && (!waiting.is_empty() || join.is_open())
         {
             self.acknowledger.wait(join, time_limit).await;
+            if let Some(times) = request.times {
+                times.note_proposed(join.proposed());
+            }
             request.queued.resolve(&parts, &mut responses);
             self.acknowledger.check_acknowledged(&parts, &mut responses);
         }
@@ -210,6 +238,7 @@ impl Appender {
         let mut large = None;
         loop {
             while self.waits_for_flush(part) {
+                self.note_lock_wait(part, Some(LockWait::Backlog));
                 self.backlog.room().await;
             }
             let partition = self.partitions.get(part.partition);
@@ -217,9 +246,10 @@ impl Appender {
             let may_wait =
                 !self.disk.is_full_for(part.partition) || request.origin == Origin::Coordinator;
             if may_wait && partition.as_ref().is_some_and(|p| self.lacks_room(p, part)) {
-                self.raft.window_closed().await;
+                self.wait_for_window(part).await;
                 continue;
             }
+            self.note_lock_wait(part, None);
             let validation = large.as_deref().map_or(Validation::Bounded, Validation::Done);
             let attempt = match one_at_a_time {
                 None => self.try_append(partition, part, request, validation),
@@ -231,11 +261,13 @@ impl Appender {
             };
             match attempt {
                 Ok(Attempt::Done(appended)) => return Ok(appended),
-                Ok(Attempt::NoRoom) => self.raft.window_closed().await,
+                Ok(Attempt::NoRoom) => self.wait_for_window(part).await,
                 Ok(Attempt::AwaitsCheck(check)) => {
+                    self.note_lock_wait(part, Some(LockWait::Validation(part.records.len())));
                     check.await.map_err(|e| self.rejected(part, e))?;
                 }
                 Ok(Attempt::IsLarge(config)) => {
+                    self.note_lock_wait(part, Some(LockWait::Validation(part.records.len())));
                     // An outdated result holds memory that the new one needs.
                     drop((large.take(), lock.take_if(|_| Mutant::LargeBatchOvertaken.is_on())));
                     let (records, Request { origin, now_ms, .. }) = (part.records.clone(), request);
@@ -245,6 +277,21 @@ impl Appender {
                 }
                 Err(e) => return Err(self.rejected(part, e)),
             }
+        }
+    }
+
+    async fn wait_for_window(&self, part: &AppendPart) {
+        let group = self.partitions.get(part.partition).map(|it| it.state.borrow().group());
+        let lagging = group.and_then(|group| self.raft.lagging_follower(group)).and_then(node_of);
+        let wait = lagging.map_or(LockWait::Backlog, |node| LockWait::Follower(node.0));
+        self.note_lock_wait(part, Some(wait));
+        self.raft.window_closed().await;
+    }
+
+    /// Notes what `part`, which holds its partition's append lock, waits for from now on.
+    pub(crate) fn note_lock_wait(&self, part: &AppendPart, wait: Option<LockWait>) {
+        if let Some(partition) = self.partitions.get(part.partition) {
+            partition.lock_times.switch(wait, Instant::recent());
         }
     }
 

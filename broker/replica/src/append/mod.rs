@@ -10,4 +10,5 @@ mod rules;
 pub(crate) mod stopwatch;
 #[cfg(test)]
 mod tests;
+pub(crate) mod times;
 pub(crate) mod validation;

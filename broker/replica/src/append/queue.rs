@@ -10,11 +10,12 @@ use futures_util::future::{join, join_all};
 use futures_util::stream::{FuturesUnordered, StreamExt};
 use runtime::sync::{Permit, Semaphore};
 use runtime::task::yield_if_slice_used;
-use runtime::time::timeout;
+use runtime::time::{Instant, timeout};
 
 use crate::acks::append_error::{AppendError, Rejected};
 use crate::acks::append_part::{AppendPart, Appended};
 use crate::append::appender::{Appender, Request};
+use crate::partitions::lock_times::LockTotals;
 
 /// The position of a part in its request, and its result.
 type Outcome = (usize, Result<Appended, Rejected>);
@@ -99,13 +100,31 @@ impl<'a> WaitingParts<'a> {
     /// Appends a part once it has its lock and there is room, or rejects it after the time limit.
     async fn finish(&self, at: usize, lock: impl Future<Output = Option<Permit>>) -> Outcome {
         let (part, pace) = (&self.parts[at], self.one_at_a_time.as_ref());
-        let append =
-            async { self.appender.append_with_lock(part, self.request, lock.await, pace).await };
+        let queued = self.lock_totals(part);
+        let mut locked = None;
+        let append = async {
+            let lock = lock.await;
+            locked = Some(self.lock_totals(part));
+            self.appender.append_with_lock(part, self.request, lock, pace).await
+        };
         let result = timeout(self.time_limit, append).await.unwrap_or_else(|_| {
             // It is not in the log, so later batches of its producer must not overtake it.
             self.appender.retries.record_rejected(part);
             Err(AppendError::TimedOut.into())
         });
+
+        if locked.is_some() {
+            self.appender.note_lock_wait(part, None);
+        }
+        if let Some(times) = self.request.times {
+            let done = self.lock_totals(part);
+            times.note_waits(LockTotals::waits_between(queued, locked.unwrap_or(done), done));
+        }
         (at, result)
+    }
+
+    fn lock_totals(&self, part: &AppendPart) -> LockTotals {
+        let partition = self.appender.partitions.get(part.partition);
+        partition.map(|it| it.lock_times.totals(Instant::recent())).unwrap_or_default()
     }
 }

@@ -4,19 +4,22 @@
 
 use config::Durability;
 use metadata::{PartitionId, node_of};
-use runtime::recorder::{self, Awaited, Produce, Span};
+use runtime::recorder::{self, Awaited, ConnectionWaits, Produce, Span};
 use runtime::time::Instant;
 
 use crate::acks::append_error::{AppendError, Rejected};
 use crate::acks::append_part::{AppendPart, AppendResponse, Appended};
 use crate::acks::replica_acks::ReplicaAcks;
 use crate::append::appender::Appender;
+use crate::append::times::AppendTimes;
 use crate::handles::backlog::SMALL_BATCH_BYTES_MAX;
 
 /// Times the parts of a request that go to one shard.
 #[derive(Clone, Copy)]
 pub struct ProduceStopwatch {
     received: Instant,
+    waits: ConnectionWaits,
+    started: Instant,
     slot: u32,
     partition: PartitionId,
     /// Anything but one small batch may wait for the drive, whatever the topic's durability.
@@ -24,23 +27,36 @@ pub struct ProduceStopwatch {
 }
 
 impl ProduceStopwatch {
-    /// Panics if there are no `parts`.
-    pub fn new(received: Instant, parts: &[AppendPart]) -> ProduceStopwatch {
+    /// Starts when the handler does, after the `waits` of its connection. Panics if there are no
+    /// `parts`.
+    pub fn new(
+        received: Instant,
+        waits: ConnectionWaits,
+        parts: &[AppendPart],
+    ) -> ProduceStopwatch {
         let AppendPart { slot, partition, records, .. } = &parts[0];
         let is_small = parts.len() == 1 && records.len() <= SMALL_BATCH_BYTES_MAX;
-        ProduceStopwatch { received, slot: *slot, partition: *partition, is_small }
+        let started = Instant::recent().max(received);
+        // A large request is held back before its last byte is read.
+        let received = received.min(started - waits.total());
+        ProduceStopwatch { received, waits, started, slot: *slot, partition: *partition, is_small }
     }
 
-    /// Records the request on the shard of `appender` if it was slow. Passes `responses` through.
+    /// Records the request on the shard of `appender` if it was slow.
     #[inline]
-    pub fn stop(&self, appender: &Appender, responses: Vec<AppendResponse>) -> Vec<AppendResponse> {
+    pub fn stop(&self, appender: &Appender, times: &AppendTimes, responses: &[AppendResponse]) {
         if let Some(span) = recorder::slow_span(self.received, &self.partition.topic.0) {
-            self.record(appender, span, &responses);
+            self.record(appender, span, times, responses);
         }
-        responses
     }
 
-    fn record(&self, appender: &Appender, span: Span, responses: &[AppendResponse]) {
+    fn record(
+        &self,
+        appender: &Appender,
+        span: Span,
+        times: &AppendTimes,
+        responses: &[AppendResponse],
+    ) {
         let Some((_, result)) = responses.iter().find(|(slot, _)| *slot == self.slot) else {
             return;
         };
@@ -50,6 +66,7 @@ impl ProduceStopwatch {
             offset: result.as_ref().ok().map(|it| it.base_offset.0),
             received: self.received,
             span,
+            stages: times.stages(self.waits, self.started),
             awaited: self.awaited(appender, result),
         });
     }

@@ -85,6 +85,12 @@ impl Writer<'_> {
     }
 
     fn pop(&self, batches: usize) {
+        let offset_at = |at| {
+            self.partition.extents.stages().queued.get(at).map_or(i64::MAX, |it| it.base_offset)
+        };
+        let offsets = offset_at(0)..offset_at(batches);
+        self.partition.waiters.borrow().note_proposed(offsets, Instant::recent());
+
         let bytes: usize = self
             .partition
             .extents

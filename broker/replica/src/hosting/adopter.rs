@@ -70,7 +70,11 @@ impl Adopter {
         }
         partition.wake(state.observe_epoch(placement.leader_epoch));
         if leads {
+            let was_served = state.leads();
             state.lead(placement.leader_epoch);
+            if state.leads() && !was_served {
+                self.leadership.note_served(image, placement.group, placement.id);
+            }
         }
         drop(state);
         if is_reconfigured {

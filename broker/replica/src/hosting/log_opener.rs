@@ -259,6 +259,7 @@ impl LogOpener {
             queued: Cell::new(false),
             created_at: Cell::new(created_at),
             append_lock: Semaphore::new(1),
+            lock_times: Default::default(),
             extents: Default::default(),
         });
         self.observers.notify(|it| it.partition_created(&partition));

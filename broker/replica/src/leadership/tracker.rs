@@ -27,10 +27,11 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use context::{Images, ShardContext};
-use metadata::{Image, METADATA_GROUP, RaftGroupId};
+use metadata::{Image, METADATA_GROUP, NodeId, PartitionId, RaftGroupId, node_of};
 use raft_group::{Committed, EntryKind, Leadership, LeadershipChange, ProposeError, RaftIndex};
 use runtime::collections::HashMap;
-use runtime::time::{sleep, timeout};
+use runtime::recorder::{self, Election, Span};
+use runtime::time::{Instant, sleep, timeout};
 
 use crate::acks::acknowledger::Acknowledger;
 use crate::acks::append_error::AppendError;
@@ -40,6 +41,7 @@ use crate::handles::membership::Membership;
 use crate::handles::raft::Raft;
 use crate::hooks::cluster_events::ClusterEvents;
 use crate::hooks::hook::Hook;
+use crate::leadership::elections::Elections;
 use crate::partitions::partition::Partition;
 use crate::partitions::table::Partitions;
 use crate::producers::retries::RetryTracker;
@@ -85,6 +87,7 @@ pub(crate) struct LeadershipState {
     bound: RefCell<HashMap<RaftGroupId, u64>>,
     /// Entries of groups that wait for metadata.
     held: RefCell<BTreeMap<RaftGroupId, HeldGroup>>,
+    elections: Elections,
 }
 
 /// Applies leadership changes, and defers entries that need newer metadata.
@@ -106,6 +109,41 @@ impl LeaderTracker {
     /// Forgets the leadership of a group that is no longer hosted here.
     pub(crate) fn forget_leadership(&self, group: RaftGroupId) {
         self.state.led.borrow_mut().remove(&group);
+        self.state.elections.forget(group);
+    }
+
+    /// Notes a Raft message, so that an election is timed from the leader's last one.
+    pub fn note_message(&self, group: RaftGroupId, from: NodeId) {
+        self.state.elections.note_message(group, from, Instant::recent());
+    }
+
+    /// Tells the flight recorder if a partition that `image` lets this shard serve had to wait for
+    /// an election.
+    pub(crate) fn note_served(&self, image: &Image, group: RaftGroupId, partition: PartitionId) {
+        if let Some(previous) = self.state.elections.end(group, image.version) {
+            recorder::record_election(Election {
+                topic: partition.topic.0,
+                partition: partition.index,
+                partitions: 1,
+                previous_leader: previous.node.0,
+                span: Span { start: previous.seen, end: Instant::recent() },
+            });
+        }
+    }
+
+    fn time_election(&self, change: LeadershipChange) {
+        let (group, elections) = (change.raft_group, &self.state.elections);
+        if self.state.led.borrow().contains_key(&group) {
+            elections.follow(group, self.shard.node.node_id(), Instant::recent());
+        }
+        let leader = match change.leadership {
+            Leadership::Following(leader) => leader.and_then(node_of),
+            Leadership::Elected | Leadership::Ready => None,
+        };
+        match leader {
+            Some(node) => elections.follow(group, node, Instant::recent()),
+            None => elections.begin(group),
+        }
     }
 
     /// Whether `image` names this node as the leader of `group`, in the term that it leads in.
@@ -224,6 +262,7 @@ impl LeaderTracker {
 
     /// Applies a leadership change of a group, in order with its entries.
     pub(crate) fn leadership_changed(&self, change: LeadershipChange) {
+        self.time_election(change);
         match change.raft_group {
             METADATA_GROUP => self.events.wired().metadata_leadership_changed(change),
             group => match change.leadership {

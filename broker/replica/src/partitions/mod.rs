@@ -4,6 +4,7 @@ pub(crate) mod extents;
 pub(crate) mod fetch_signal;
 pub(crate) mod files;
 pub(crate) mod load;
+pub(crate) mod lock_times;
 pub(crate) mod log_summary;
 pub(crate) mod partition;
 pub(crate) mod passes;

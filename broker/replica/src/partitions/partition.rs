@@ -19,6 +19,7 @@ use crate::format::replica_drives::ReplicaDrives;
 use crate::partitions::extents::PartitionExtents;
 use crate::partitions::files::{Files, Spill};
 use crate::partitions::load::PartitionLoad;
+use crate::partitions::lock_times::LockTimes;
 use crate::partitions::log_summary::LogSummary;
 use crate::partitions::proof::Obsolete;
 use crate::partitions::tail_bytes::TailBytes;
@@ -55,6 +56,8 @@ pub struct Partition {
     pub(crate) created_at: Cell<u64>,
     /// Held by a request that waits for room, so that later batches cannot overtake it.
     pub(crate) append_lock: Semaphore,
+    /// What the holders of `append_lock` have waited for.
+    pub(crate) lock_times: LockTimes,
     /// Its batches on their way to the segment past the WAL.
     pub(crate) extents: PartitionExtents,
     /// The counters of the partition's topic on this shard.

@@ -10,10 +10,12 @@
 
 use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
+use std::ops::Range;
 use std::rc::Rc;
 use std::task::{Poll, Waker};
 
 use metadata::PartitionId;
+use runtime::time::Instant;
 
 use super::fetch_signal::FetchSignal;
 
@@ -27,6 +29,7 @@ const PRODUCE_TICKETS_KEPT: usize = 256;
 pub struct ProduceJoin {
     open: Cell<usize>,
     expired: Cell<bool>,
+    proposed: Cell<Option<Instant>>,
     waker: RefCell<Option<Waker>>,
 }
 
@@ -55,6 +58,11 @@ impl ProduceJoin {
     /// True while a ticket is open.
     pub fn is_open(&self) -> bool {
         self.open.get() > 0
+    }
+
+    /// When the last of its batches that were queued for an extent entered the Raft log.
+    pub(crate) fn proposed(&self) -> Option<Instant> {
+        self.proposed.get()
     }
 
     /// Marks the request as timed out and wakes it.
@@ -117,6 +125,14 @@ impl Waiters {
     pub fn wait_commit(&mut self, last_offset: i64, ticket: ProduceTicket) {
         let at = self.produce.partition_point(|(o, _)| *o <= last_offset);
         self.produce.insert(at, (last_offset, ticket));
+    }
+
+    /// Notes that the queued batches with these offsets have entered the Raft log.
+    pub(crate) fn note_proposed(&self, offsets: Range<i64>, now: Instant) {
+        let first = self.produce.partition_point(|(offset, _)| *offset < offsets.start);
+        for (_, ticket) in self.produce.range(first..).take_while(|it| it.0 < offsets.end) {
+            ticket.0.proposed.set(Some(now));
+        }
     }
 
     /// Completes `ticket` once the log starts at `offset` or later.

@@ -21,11 +21,12 @@ use record::{BatchHeader, EndTxnMarker};
 use runtime::Mutant;
 use runtime::sync::Semaphore;
 use runtime::task::{self, Class};
-use runtime::time::{next_round, wall_clock_ms};
+use runtime::time::{Instant, next_round, wall_clock_ms};
 
 use crate::acks::append_error::{AppendError, Rejected, VerifyError};
 use crate::acks::append_part::{AppendPart, AppendResponse, Appended, Origin};
 use crate::append::appender::Appender;
+use crate::append::times::AppendTimes;
 use crate::partitions::passes::pause_between_passes;
 use crate::partitions::table::Partitions;
 use crate::producers::limiter::ProducerLimiter;
@@ -199,8 +200,13 @@ impl TransactionWriter {
             }
         };
         let parts = (0..).zip(&markers).map(part).collect();
-        let appended =
-            self.appender.append_from(parts, Origin::Coordinator, source_of, Some(time_limit));
+        let appended = self.appender.append_from(
+            parts,
+            Origin::Coordinator,
+            source_of,
+            Some(time_limit),
+            None,
+        );
         appended.await.into_iter().map(|(_, result)| result).collect()
     }
 
@@ -212,9 +218,11 @@ impl TransactionWriter {
         parts: Vec<AppendPart>,
         origin: Origin,
         time_limit: Option<Duration>,
+        times: &AppendTimes,
         producer: TxnProducer,
         verify: impl AsyncFnOnce(Vec<PartitionId>) -> Vec<Result<(), VerifyError>>,
     ) -> Vec<AppendResponse> {
+        let began = Instant::recent();
         let queued = self.verifications.join(producer.id);
         let permit = queued.lock.acquire(1).await;
         let (mut accepted, mut unverified, mut failed) = (Vec::new(), Vec::new(), Vec::new());
@@ -236,6 +244,7 @@ impl TransactionWriter {
             false => verify(unverified.iter().map(|(part, _)| part.partition).collect()).await,
         };
         assert_eq!(results.len(), unverified.len(), "a verification has one result per partition");
+        times.note_transaction(Instant::recent() - began);
         let mut sources = BTreeMap::new();
         for ((part, guard), result) in unverified.into_iter().zip(results) {
             match result {
@@ -257,7 +266,8 @@ impl TransactionWriter {
         drop((permit, queued));
         let source_of =
             |part: &AppendPart| sources.get(&part.slot).copied().unwrap_or(BatchSource::Client);
-        responses.extend(appender.append_from(accepted, origin, source_of, time_limit).await);
+        let append = appender.append_from(accepted, origin, source_of, time_limit, Some(times));
+        responses.extend(append.await);
         responses
     }
 

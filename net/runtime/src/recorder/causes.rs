@@ -24,11 +24,23 @@ pub enum Cause {
     Host,
     /// The process was stopped by a signal.
     Stopped,
+    /// The connection was muted, because its client had exceeded a quota.
+    Quota,
+    /// The connection could start no request until earlier ones had their responses.
+    EarlierRequests,
+    /// The coordinator of the batch's transaction was asked about the partition.
+    Transaction,
+    /// A helper thread validated or recompressed the batch, or its schema was looked up.
+    Validation,
+    /// The validation of an earlier batch of the same partition.
+    EarlierBatch,
+    /// The log had no room until earlier batches were written.
+    Backlog,
 }
 
 impl Cause {
     /// Every cause.
-    pub const ALL: [Cause; 9] = [
+    pub const ALL: [Cause; 15] = [
         Cause::Cpu,
         Cause::PageFaults,
         Cause::Locks,
@@ -38,6 +50,12 @@ impl Cause {
         Cause::LeaderChange,
         Cause::Host,
         Cause::Stopped,
+        Cause::Quota,
+        Cause::EarlierRequests,
+        Cause::Transaction,
+        Cause::Validation,
+        Cause::EarlierBatch,
+        Cause::Backlog,
     ];
 
     /// The name in reports and in the log.
@@ -52,6 +70,12 @@ impl Cause {
             Cause::LeaderChange => "leader_change",
             Cause::Host => "host",
             Cause::Stopped => "process_stopped",
+            Cause::Quota => "quota",
+            Cause::EarlierRequests => "earlier_requests",
+            Cause::Transaction => "transaction",
+            Cause::Validation => "validation",
+            Cause::EarlierBatch => "earlier_batch",
+            Cause::Backlog => "backlog",
         }
     }
 }

@@ -3,7 +3,7 @@
 use std::cell::{Cell, RefCell};
 use std::time::Duration;
 
-use super::entries::{Event, EventKind, Produce, Span};
+use super::entries::{Election, Event, EventKind, Produce, Span, Throttle};
 use super::history::{ENTRIES_MAX, Excerpt, History, SLOW_MIN};
 use crate::time::Instant;
 
@@ -80,8 +80,18 @@ pub fn record_produce(produce: Produce) {
     HISTORY.with_borrow_mut(|history| history.add_produce(produce));
 }
 
-/// The slowest `limit` produces that overlap `window`, to `topic` or to any, and as many of the
-/// longest events of each kind. They are in no order.
+/// Records that this shard has begun to serve partitions which another leader served before.
+pub fn record_election(election: Election) {
+    HISTORY.with_borrow_mut(|history| history.add_election(election));
+}
+
+/// Records a throttle. A client that obeys it sends nothing meanwhile, so no produce is slow.
+pub fn record_throttle(throttle: Throttle) {
+    HISTORY.with_borrow_mut(|history| history.add_throttle(throttle));
+}
+
+/// The longest `limit` entries of each kind that overlap `window`, in no order. Produces, elections
+/// and throttles are those of `topic`, if one is given.
 pub fn excerpt(window: Span, topic: Option<[u8; 16]>, limit: usize) -> Excerpt {
     HISTORY.with_borrow_mut(|history| history.excerpt(window, topic, limit))
 }

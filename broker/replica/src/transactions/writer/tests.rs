@@ -32,8 +32,9 @@ async fn send(
     let origin = Origin::Client { api_version: 11, all: true, sender: crate::Sender::NODE };
     let producer = TxnProducer { id: producer_id, epoch: 0, bumps_epoch: false };
     let verify = async |_| vec![verification.await];
-    let append =
-        bench.shard.transactions.append_verified(parts, origin, Some(TIME_LIMIT), producer, verify);
+    let times = crate::AppendTimes::default();
+    let writer = &bench.shard.transactions;
+    let append = writer.append_verified(parts, origin, Some(TIME_LIMIT), &times, producer, verify);
     let (_, result) = bench.run_with(append).await.remove(0);
     result.map(|appended| appended.base_offset.0).map_err(|rejected| rejected.error)
 }
