@@ -12,7 +12,7 @@ pub enum Command {
         "millrace debug bundle --config server.properties --log millrace.log",
     ))]
     Bundle(bundle::Args),
-    /// Show the slowest recent records and what each waited for
+    /// Show why recent records were slow, and what to do about it
     #[command(after_help = examples!(
         "millrace debug latency",
         "millrace debug latency --since 2m --until 1m --limit 20",

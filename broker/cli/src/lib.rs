@@ -92,6 +92,7 @@ pub use error_format::ErrorFormat;
 pub use hanging::CoordinatorSurvey;
 pub use health_report::fetch_health;
 pub use import::{LoadArgs, load};
+pub use latency::{LATENCY_ENTRIES_MIN, latency_report};
 pub use line::{Invocation, parse, reorder, with_connection_flags};
 pub use output::{note, print_line};
 pub use plan::{NoPlan, Step, drain as plan_drain};

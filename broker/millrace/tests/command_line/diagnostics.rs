@@ -134,6 +134,8 @@ fn debug_latency_takes_a_period_and_rejects_what_does_not_exist() {
         "seq 5 | millrace produce t => 5 records",
         "millrace debug latency --topic t => Sum of all pauses",
         "millrace debug latency --until 1h => Slowest records: none",
+        "millrace debug latency --until 1h => No record took a millisecond",
+        "millrace debug latency => The recorder cannot see",
         "millrace debug latency --since 1m --until 1h !> --since is after",
         "millrace debug latency --topic nowhere !> nowhere",
         "millrace debug latency --node 77 !> not a live broker",

@@ -132,7 +132,7 @@ impl Cluster {
         alive.join(",")
     }
 
-    fn address(&self, index: usize) -> String {
+    pub fn address(&self, index: usize) -> String {
         self.member(index).address.to_string()
     }
 

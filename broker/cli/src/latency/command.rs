@@ -1,23 +1,24 @@
 //! `millrace debug latency`: the flight recorders of all nodes.
 
+use super::causes::{describe, latency};
+use super::report::{LATENCY_ENTRIES_MIN, items, latency_report, longest};
 use crate::command::{Connect, Output};
 use crate::output::{json, size_or_dash, table, text};
 use crate::{each_node, time_grammar};
 use anyhow::{Context, Result, ensure};
 use client::{Client, Health, LatencyQuery};
 use jiff::Timestamp;
-use serde_json::{Value, json};
-use std::cmp::Reverse;
+use serde_json::Value;
 
 const PERIOD_MS: i64 = 600_000;
 /// The entries of each list and node in a debug bundle.
 const BUNDLED_ENTRIES: u16 = 200;
-/// The table leaves out causes below this fraction of their sum.
-const SHOWN_CAUSE_DIVISOR: u64 = 50;
 
 /// The field of a node's report, the heading of its table, and the columns.
-const LISTS: [(&str, &str, &str); 5] = [
+const LISTS: [(&str, &str, &str); 7] = [
     ("records", "Slowest records", "time node shard topic partition offset took causes"),
+    ("elections", "Leader elections", "time node previous-leader partitions took"),
+    ("throttles", "Throttled producers", "time node topic partition took"),
     ("pauses", "Longest pauses of a shard", "time node shard activity took causes"),
     ("drive_waits", "Longest waits for a drive", "time node shard activity took bytes"),
     ("background", "Longest background work", "time node shard activity took bytes"),
@@ -32,7 +33,7 @@ pub struct Args {
     /// The end of the period (default: now)
     #[arg(long, value_name = "TIME", value_parser = time, allow_hyphen_values = true)]
     until: Option<i64>,
-    /// Only the records of this topic
+    /// Only the records, elections and throttles of this topic
     #[arg(short, long)]
     topic: Option<String>,
     /// Only this node
@@ -67,18 +68,15 @@ pub fn run(args: &Args) -> Result<()> {
     if args.connect.output == Output::Json {
         return json(&report);
     }
+    print_summary(&report["summary"])?;
+    let nodes = report["nodes"].as_array().map_or(&[][..], Vec::as_slice);
     for (list, heading, columns) in LISTS {
-        let nodes = items(&report["nodes"]);
-        let mut rows =
-            Vec::from_iter(nodes.flat_map(|node| items(&node[list]).map(move |it| (node, it))));
-        rows.sort_by_key(|(_, row)| Reverse((row["duration_us"].as_u64(), explained_us(row))));
-        rows.truncate(args.limit.into());
-        let gap = if list == LISTS[0].0 { "" } else { "\n" };
+        let rows = longest(nodes, list, args.limit.into());
         if rows.is_empty() {
-            text(&format!("{gap}{heading}: none recorded"))?;
+            text(&format!("\n{heading}: none recorded"))?;
             continue;
         }
-        text(&format!("{gap}{heading}"))?;
+        text(&format!("\n{heading}"))?;
         let columns = Vec::from_iter(columns.split(' '));
         table(
             &columns,
@@ -86,6 +84,25 @@ pub fn run(args: &Args) -> Result<()> {
         )?;
     }
     Ok(())
+}
+
+fn print_summary(summary: &Value) -> Result<()> {
+    let causes = Vec::from_iter(items(&summary["causes"]));
+    if causes.is_empty() {
+        text("No record took a millisecond or more in this period.")?;
+    } else {
+        text("Main causes of the slowest records")?;
+        let row = |cause: &Value| {
+            let time = latency(cause["us"].as_u64().unwrap_or(0));
+            vec![format!("{}%", cause["percent"]), time, plain(&cause["label"])]
+        };
+        table(&["share", "time", "cause"], causes.into_iter().map(row))?;
+    }
+
+    if let Some(advice) = summary["advice"].as_str() {
+        text(&format!("\n{advice}"))?;
+    }
+    text(&plain(&summary["blind_spots"]))
 }
 
 fn topic_id(client: &mut Client, name: &str) -> Result<[u8; 16]> {
@@ -101,18 +118,15 @@ pub fn report(client: &mut Client) -> Result<Value> {
 }
 
 fn collect(client: &mut Client, only: Option<i32>, query: &LatencyQuery) -> Result<Value> {
+    let asked = LatencyQuery { limit: query.limit.max(LATENCY_ENTRIES_MIN), ..*query };
     let mut nodes = Vec::<Value>::new();
     let failures = each_node::read(&each_node::live(client, only)?, "slow records", |node| {
-        let report = Health::of(client).latency(node, query)?;
+        let report = Health::of(client).latency(node, &asked)?;
         let report = report.context("the flight recorder needs Millrace 0.5 or later")?;
         nodes.push(serde_json::from_slice(&report)?);
         Ok(())
     })?;
-    Ok(json!({ "nodes": nodes, "failures": failures }))
-}
-
-fn items(list: &Value) -> impl Iterator<Item = &Value> {
-    list.as_array().into_iter().flatten()
+    Ok(latency_report(&nodes, failures.into(), query.limit.into()))
 }
 
 fn cell(column: &str, node: &Value, row: &Value) -> String {
@@ -122,48 +136,25 @@ fn cell(column: &str, node: &Value, row: &Value) -> String {
         "node" => node["node"].to_string(),
         "took" => {
             let bound = if row["unread_us"].as_u64() > Some(0) { "up to " } else { "" };
-            format!("{bound}{}", millis(row["duration_us"].as_u64().unwrap_or(0)))
+            format!("{bound}{}", latency(row["duration_us"].as_u64().unwrap_or(0)))
         }
-        "causes" => describe_causes(row),
+        "causes" => describe(row),
+        "activity" => plain(&row["work"]),
+        "previous-leader" => plain(&row["previous_leader"]),
+        "partitions" => {
+            let first = format!("{}-{}", plain(&row["topic"]), row["partition"]);
+            match row["partitions"].as_u64() {
+                Some(count @ 2..) => format!("{first} and {} more", count - 1),
+                _ => first,
+            }
+        }
         "bytes" => size_or_dash(row["bytes"].as_u64()),
         "offset" if row["offset"].is_null() => "failed".to_owned(),
-        field => row[field].as_str().map_or_else(|| row[field].to_string(), str::to_owned),
+        field => plain(&row[field]),
     }
 }
 
-fn causes(row: &Value) -> impl Iterator<Item = (&str, u64)> {
-    let all = row["causes_us"].as_object().into_iter().flatten();
-    all.filter_map(|(name, us)| Some((name.as_str(), us.as_u64()?)))
-}
-
-fn explained_us(row: &Value) -> u64 {
-    causes(row).map(|(_, us)| us).sum()
-}
-
-fn describe_causes(row: &Value) -> String {
-    let mut shown = Vec::from_iter(
-        causes(row).filter(|(_, us)| *us >= explained_us(row) / SHOWN_CAUSE_DIVISOR),
-    );
-    shown.sort_by_key(|(_, us)| Reverse(*us));
-    let described = shown.into_iter().map(|(name, us)| match name {
-        "follower" => format!("follower (node {}) {}", row["follower"], millis(us)),
-        name => format!("{} {}", name.replace('_', " "), millis(us)),
-    });
-    described.reduce(|all, next| format!("{all}, {next}")).unwrap_or_else(|| "-".to_owned())
-}
-
-fn millis(us: u64) -> String {
-    format!("{:.1} ms", us as f64 / 1e3)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn causes_are_listed_by_their_size_and_name_the_follower() {
-        let causes = json!({"cpu": 20, "follower": 9_000, "page_faults": 30_500});
-        let row = json!({"follower": 3, "causes_us": causes});
-        assert_eq!(describe_causes(&row), "page faults 30.5 ms, follower (node 3) 9.0 ms");
-    }
+/// A string without its quotes, or a number.
+fn plain(value: &Value) -> String {
+    value.as_str().map_or_else(|| value.to_string(), str::to_owned)
 }
