@@ -168,7 +168,12 @@ test('an overdue upload and an incomplete restore point stand out', async () => 
   await row('slow').getByText('Uploading').waitFor();
   await row('gone (lost), 2 more').getByText('Incomplete').waitFor();
   await row(/^old/).getByText('the store was down').waitFor();
+  await page.locator('.lead', { hasText: 'None' }).waitFor();
   await screenshot('backups-incomplete');
+  points.push({ ...point, time: 500, complete: true }, { ...point, time: 100, complete: true });
+  await click('Refresh');
+  await see('2 newer points are not complete.');
+  assert.match((await page.locator('main .card:visible').first().textContent()) ?? '', /^Newest complete restore point.*:00\.500 UTC/);
   for (const route of Object.keys(responses)) await page.unroute(`**/api/${route}`);
   await open('topics');
 });
@@ -232,13 +237,59 @@ test('a connected client is listed, and its id stays text', async () => {
 test('the latency chart leads to the flight recorder', async () => {
   await open('overview');
   await page.getByRole('link', { name: 'Why slow?' }).click();
-  await page.getByRole('heading', { name: 'Slowest records' }).waitFor();
+  await page.getByRole('heading', { name: 'Slowest records', exact: true }).waitFor();
   await screenshot('latency');
   await open('overview');
   const chart = page.getByRole('img', { name: 'Produce latency' });
   await chart.locator('text').first().waitFor();
   await chart.click();
   await page.getByRole('heading', { name: 'Latency around' }).waitFor();
+});
+
+test('the first visit of the overview shows the time before it', async () => {
+  const visited = Date.now();
+  const { history } = await (await page.request.get(`${source.url}/api/overview`)).json();
+  assert.ok(history[0].time < visited, 'the source has run since the first of these tests');
+});
+
+test('the flight recorder begins with the main cause, and filters by topic', async () => {
+  await api('POST', 'topics', { name: 'ticks', partitions: 1 });
+  await api('POST', 'topics', { name: 'quiet', partitions: 1 });
+  cli(['quota', 'set', '--default-client-id', 'producer_byte_rate=100']);
+  cli(['produce', 'ticks'], `${'x'.repeat(50_000)}\n`);
+  cli(['quota', 'remove', '--default-client-id']);
+  await open('overview/latency');
+  await page.locator('.shares span').first().getByText('quota').waitFor();
+  await see('A client exceeded its quota.');
+  await see('The recorder cannot see');
+  await page.getByRole('heading', { name: 'Throttled producers' }).waitFor();
+  assert.doesNotMatch((await page.locator('main').textContent()) ?? '', /::/);
+  await screenshot('latency-quota');
+  await click('Drives');
+  await page.getByRole('heading', { name: 'Longest waits for a drive' }).waitFor();
+
+  const filter = async (/** @type {string} */ topic) => {
+    await page.getByLabel('Filter by topic').fill(topic);
+    await page.keyboard.press('Enter');
+  };
+  await filter('quiet');
+  await see('No record took a millisecond or more.');
+  await screenshot('latency-quiet');
+  await filter('<b>gone</b>');
+  await see(/topic <b>gone<\/b> does not exist/i);
+});
+
+test('the causes of a record are never clipped', async () => {
+  const report = await api('GET', 'latency');
+  const explanation = 'validation of an earlier batch (879 KiB) 412 ms, follower (node 3: waiting for a CPU) 38.2 ms, work on the shard (compaction) 12 ms';
+  const entry = { time_ms: 0, shard: 0, duration_us: 463_000, topic: 'payments.settlement.eu-west-1.instructions', partition: 11 };
+  const node = { ...report.nodes[0], throttles: [], records: [{ ...entry, offset: 9_000_000_001, explanation }], elections: [{ ...entry, partitions: 12, previous_leader: 2 }] };
+  await page.route('**/api/latency', (route) => route.fulfill({ json: { ...report, nodes: [node] } }));
+  await open('overview/latency');
+  await row('and 11 more').getByText('Node 2').waitFor();
+  assert.ok(await page.locator('.scroll', { hasText: explanation }).evaluate((table) => table.scrollWidth <= table.clientWidth));
+  await screenshot('latency-election');
+  await page.unroute('**/api/latency');
 });
 
 // The tests of the API stop a node; this cluster has only one.

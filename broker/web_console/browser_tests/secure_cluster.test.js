@@ -60,7 +60,7 @@ test('a node is drained after a preview, with progress', async () => {
   const partitions = [{ topic: 'orders', partition: 0, replicas: [1], adding: [3], removing: [1], bytes: 8e6, copiedBytes: 2e6 }];
   await page.route('**/api/reassignments', (route) => route.fulfill({ json: { ...state, total: 4, partitions } }));
   await see('3 of 4 partitions moved');
-  await see('2 MB of 8 MB');
+  await see('1.91 MiB of 7.63 MiB');
   await screenshot('reassignments');
   await page.unroute('**/api/reassignments');
 });
@@ -80,8 +80,8 @@ test('a user, a role, an ACL and a quota are added, and apply to that user', asy
   await open('access/quotas');
   await click('Add quota');
   await screenshot('add-quota');
-  await submit({ User: 'User:bob', 'Fetch (bytes/s)': '5MB' }, 'Save');
-  await row('user=bob').getByText('5 MB/s').waitFor();
+  await submit({ User: 'User:bob', 'Fetch (bytes/s)': '5MiB' }, 'Save');
+  await row('user=bob').getByText('5 MiB/s').waitFor();
   await screenshot('quotas');
   await open('access/acls');
   await click('Add ACLs');

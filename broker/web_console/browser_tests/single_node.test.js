@@ -42,7 +42,7 @@ test('a topic is created, configured, extended and deleted', async () => {
   await row(/^2/).waitFor();
   await screenshot('partitions');
   await open('topics');
-  await row('payments').getByText('7.8 s, 8.89 kB per partition').waitFor();
+  await row('payments').getByText('7.8 s, 8.68 KiB per partition').waitFor();
   await page.getByRole('link', { name: 'payments' }).click();
   await click('Delete topic');
   await dialog.getByText('No backup keeps this topic').waitFor();
@@ -65,6 +65,23 @@ test('an outage begins with whether clients are served, and with the nodes', asy
   assert.ok(await page.locator('.brand .cluster').evaluate((id) => id.clientHeight < 20), 'the id of the cluster takes one line');
   await screenshot('outage');
   await page.unroute('**/api/overview');
+});
+
+test('a node that is down is not reported in green, even while all clients are served', async () => {
+  const cluster = await api('GET', 'overview');
+  const service = { ...cluster.service, state: 'all', message: 'clients are served: all topics work; node 3 is down' };
+  const nodes = [1, 2, 3].map((id) => ({ ...cluster.nodes[0], id, online: id < 3 }));
+  const down = { kind: 'nodes-down', message: 'node 3 has missed its heartbeats', affected: [], critical: false, next_step: null };
+  for (const problems of [[down], []]) {
+    await page.route('**/api/overview', (route) => route.fulfill({ json: { ...cluster, service, problems, nodes } }));
+    await open('topics');
+    await open('overview');
+    await page.locator('main .notice.warn', { hasText: 'node 3 is down' }).waitFor();
+    await page.locator('.heading .badge', { hasText: 'Degraded' }).waitFor();
+    assert.equal(await page.locator('main .notice.good').count(), 0);
+    await screenshot('node-down');
+    await page.unroute('**/api/overview');
+  }
 });
 
 test('a record with a script tag is shown as text, as JSON and in hex', async () => {

@@ -1,7 +1,7 @@
 //! The recent load of the cluster, for the overview's charts.
 //!
-//! A thread samples all nodes only while a user has had the overview open recently, so an unused
-//! console costs nothing.
+//! A thread samples all nodes from the start, so that a first visit shows the recent past. It
+//! samples more often while a user has the overview open.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
@@ -12,13 +12,17 @@ use http_server::Broker;
 use metadata::NodeId;
 use serde::Serialize;
 
-const INTERVAL: Duration = Duration::from_secs(2);
-/// The first point covers a short time, so that the first request can wait for it.
-const FIRST_INTERVAL: Duration = Duration::from_millis(200);
+const WATCHED_INTERVAL: Duration = Duration::from_secs(2);
+const UNWATCHED_INTERVAL: Duration = Duration::from_secs(10);
+/// A visitor starts a sample at once, but a point covers at least this time.
+const INTERVAL_MIN: Duration = Duration::from_millis(200);
+/// How long the first request of a visit waits for its sample.
 const FIRST_WAIT_MAX: Duration = Duration::from_secs(5);
-const POINTS_MAX: usize = 300;
-/// How long sampling continues after the last request.
-const IDLE_MAX: Duration = Duration::from_secs(600);
+/// How long the overview counts as open after a request.
+const WATCHED_MAX: Duration = Duration::from_secs(30);
+const HISTORY_MS_MAX: i64 = 600_000;
+/// Bounds the history even if the wall clock is set back.
+const POINTS_MAX: usize = 400;
 
 /// The rates of the whole cluster during one interval.
 #[derive(Clone, Debug, Default, PartialEq, Serialize)]
@@ -75,6 +79,7 @@ impl Recent {
         }
         point.produce_p50_us = percentile(&latencies, 50);
         point.produce_p99_us = percentile(&latencies, 99);
+        self.points.retain(|it| time - it.time < HISTORY_MS_MAX);
         if self.points.len() == POINTS_MAX {
             self.points.pop_front();
         }
@@ -110,56 +115,85 @@ fn percentile(counts: &BTreeMap<u64, u64>, percent: u64) -> Option<u64> {
 pub struct LoadHistory {
     broker: Broker,
     state: Mutex<State>,
-    sampled: Condvar,
+    /// Notified when a visit begins, and after each sample.
+    changed: Condvar,
 }
 
 #[derive(Default)]
 struct State {
     recent: Recent,
-    /// Set while the sampling thread runs.
+    is_sampling: bool,
     last_request: Option<Instant>,
+    /// A visit has begun, and waits for a current sample.
+    is_sample_due: bool,
+}
+
+impl State {
+    fn is_watched(&self) -> bool {
+        self.last_request.is_some_and(|at| at.elapsed() < WATCHED_MAX)
+    }
 }
 
 impl LoadHistory {
     pub fn new(broker: &Broker) -> Arc<LoadHistory> {
-        let (state, sampled) = Default::default();
-        Arc::new(LoadHistory { broker: broker.clone(), state, sampled })
+        let (state, changed) = Default::default();
+        Arc::new(LoadHistory { broker: broker.clone(), state, changed })
     }
 
-    /// The history so far. Starts sampling if it has stopped.
-    pub fn recent(self: &Arc<Self>) -> Recent {
+    /// Starts the thread, which runs until the process exits.
+    pub fn start_sampling(self: &Arc<Self>) -> std::io::Result<()> {
+        let history = Arc::clone(self);
+        let thread = std::thread::Builder::new().name("console-load".into());
+        thread.spawn(move || history.run_sample_loop())?;
+        self.state().is_sampling = true;
+        Ok(())
+    }
+
+    /// The history up to now.
+    pub fn recent(&self) -> Recent {
         let mut state = self.state();
-        if state.last_request.replace(Instant::now()).is_none() {
-            let (history, thread) = (Arc::clone(self), std::thread::Builder::new());
-            if thread.name("console-load".into()).spawn(move || history.run_sample_loop()).is_err()
-            {
-                state.last_request = None;
-            }
+        if state.is_sampling && !state.is_watched() {
+            state.is_sample_due = true;
+            self.changed.notify_all();
         }
-        let is_empty = |state: &mut State| state.recent.points.is_empty();
-        let waited = self.sampled.wait_timeout_while(state, FIRST_WAIT_MAX, is_empty);
+        state.last_request = Some(Instant::now());
+
+        let waited = self.changed.wait_timeout_while(state, FIRST_WAIT_MAX, |it| it.is_sample_due);
         waited.unwrap_or_else(PoisonError::into_inner).0.recent.clone()
     }
 
     fn run_sample_loop(&self) {
-        let sample = || {
-            let stats = self.broker.node_stats(&Query::Load).into_iter();
-            stats.map(|(id, stats)| (id, stats.load)).collect()
-        };
-        let (mut since, mut interval, first) = (Instant::now(), FIRST_INTERVAL, sample());
-        self.state().recent.nodes = first;
-        loop {
-            std::thread::sleep(interval);
-            let (now, nodes) = (Instant::now(), sample());
-            let mut state = self.state();
-            if state.last_request.is_none_or(|at| at.elapsed() > IDLE_MAX) {
-                *state = State::default();
-                return;
-            }
-            state.recent.add(nodes, now - since, runtime::time::wall_clock_ms());
-            (since, interval) = (now, INTERVAL);
-            self.sampled.notify_all();
+        while !self.broker.node().is_ready() {
+            std::thread::sleep(INTERVAL_MIN);
         }
+        let mut since = Instant::now();
+        let first = self.sample();
+        self.state().recent.nodes = first;
+
+        loop {
+            self.wait_until_due();
+            let now = Instant::now();
+            let nodes = self.sample();
+
+            let mut state = self.state();
+            state.recent.add(nodes, now - since, runtime::time::wall_clock_ms());
+            state.is_sample_due = false;
+            since = now;
+            self.changed.notify_all();
+        }
+    }
+
+    fn wait_until_due(&self) {
+        std::thread::sleep(INTERVAL_MIN);
+        let state = self.state();
+        let interval = if state.is_watched() { WATCHED_INTERVAL } else { UNWATCHED_INTERVAL };
+        let rest = interval.saturating_sub(INTERVAL_MIN);
+        drop(self.changed.wait_timeout_while(state, rest, |it| !it.is_sample_due));
+    }
+
+    fn sample(&self) -> BTreeMap<NodeId, NodeLoad> {
+        let stats = self.broker.node_stats(&Query::Load).into_iter();
+        stats.map(|(id, stats)| (id, stats.load)).collect()
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
@@ -193,5 +227,14 @@ mod tests {
         assert_eq!(recent.shards[&NodeId(1)][0].busy, 0.5);
         recent.add(recent.nodes.clone(), Duration::from_secs(2), 2);
         assert_eq!(recent.points[1], Point { time: 2, ..Point::default() });
+    }
+
+    #[test]
+    fn the_history_covers_ten_minutes_at_any_interval() {
+        let mut recent = Recent::default();
+        for time in (0..=1_000_000).step_by(10_000) {
+            recent.add(BTreeMap::new(), UNWATCHED_INTERVAL, time);
+        }
+        assert_eq!(recent.points[0].time, 410_000);
     }
 }

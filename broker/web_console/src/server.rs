@@ -62,7 +62,9 @@ pub fn serve(broker: &Broker, registry: &Registry, port: Port) -> Result<(), Str
         hosts: http_server::Hosts::of(config, guard::LISTEN_KEY),
         logins: Logins::new(broker, port.address())?,
     };
-    records::log_unmatched(broker).map_err(|error| format!("cannot start a thread: {error}"))?;
+    let no_thread = |error: std::io::Error| format!("cannot start a thread: {error}");
+    server.console.load.start_sampling().map_err(no_thread)?;
+    records::log_unmatched(broker).map_err(no_thread)?;
     port.serve(limits, server)
 }
 

@@ -5,28 +5,36 @@ import { fill, h, svg } from './dom.js';
 import { clock, zoneName } from './format.js';
 import { card, link } from './widgets.js';
 
-const [HEIGHT, LEFT, BOTTOM, TOP] = [150, 58, 20, 6];
+const [HEIGHT, LEFT, BOTTOM, TOP] = [150, 70, 20, 6];
 const SPAN_MS_MIN = 30_000;
 
 /** @typedef {{label: string, value: (point: Point) => ?number}} Series */
+/**
+ * @typedef {object} Axis
+ * @property {(value: number) => string} format
+ * @property {number} scaleMin The top of the axis for an idle cluster.
+ * @property {number} [base] The factor between two units of `format`; 1000 by default.
+ */
 
 /**
  * The smallest round number that is at least `value`, and whose half is round too.
  * @param {number} value
+ * @param {number} base The factor between two units, such as KiB and MiB.
  */
-function roundUp(value) {
-  const unit = 10 ** Math.floor(Math.log10(value));
-  return unit * ([1, 2, 3, 4, 6, 8].find((step) => step * unit >= value) ?? 10);
+function roundUp(value, base) {
+  const unit = base ** Math.floor(Math.log(value) / Math.log(base));
+  const power = 10 ** Math.floor(Math.log10(value / unit));
+  const step = [1, 2, 3, 4, 6, 8].find((it) => it * power * unit >= value) ?? 10;
+  return unit * (step * power >= 1000 ? base : step * power);
 }
 
 /**
  * @param {string} title
  * @param {Series[]} series At most two.
- * @param {(value: number) => string} format
- * @param {number} scaleMin The top of the axis for an idle cluster.
+ * @param {Axis} axis
  * @param {{route: string, label: string}} [details] A page to link to. A click on a point adds its time to the route.
  */
-export function chart(title, series, format, scaleMin, details) {
+export function chart(title, series, { format, scaleMin, base = 1000 }, details) {
   const [legend, time] = [h('div', 'row'), h('span', 'muted small')];
   const plot = svg('svg', { class: 'chart', role: 'img', 'aria-label': title });
   /** @type {Point[]} */
@@ -39,7 +47,7 @@ export function chart(title, series, format, scaleMin, details) {
     const [width, first, last] = [plot.clientWidth, points[0], points.at(-1)];
     if (!first || !last || width <= LEFT) return;
     const start = Math.min(first.time, last.time - SPAN_MS_MIN);
-    const top = roundUp(Math.max(scaleMin, ...series.flatMap(({ value }) => points.map((point) => value(point) ?? 0))));
+    const top = roundUp(Math.max(scaleMin, ...series.flatMap(({ value }) => points.map((point) => value(point) ?? 0))), base);
     const x = (/** @type {number} */ at) => LEFT + ((at - start) / (last.time - start)) * (width - LEFT);
     const y = (/** @type {number} */ value) => TOP + (1 - value / top) * (HEIGHT - BOTTOM - TOP);
     const distance = (/** @type {Point} */ point) => Math.abs(x(point.time) - (pointerX ?? width));

@@ -22,13 +22,17 @@ export const percent = (fraction) => `${Math.round(fraction * 100)}%`;
  */
 export const plural = (value, noun) => `${count(value)} ${noun}${value === 1 ? '' : 's'}`;
 
-/** @param {?number} value */
+/**
+ * A size in the binary units of the commands.
+ * @param {?number} value
+ */
 export function bytes(value) {
   if (value === null) return UNKNOWN;
-  const units = ['B', 'kB', 'MB', 'GB', 'TB', 'PB'];
+  const units = ['B', 'KiB', 'MiB', 'GiB', 'TiB', 'PiB'];
   let unit = 0;
-  while (value >= 999.5 * 1000 ** unit && unit < units.length - 1) unit++;
-  return `${short.format(value / 1000 ** unit)} ${units[unit]}`;
+  while (value >= 1023.5 * 1024 ** unit && unit < units.length - 1) unit++;
+  const scaled = value / 1024 ** unit;
+  return `${(scaled < 100 ? short : integers).format(scaled)} ${units[unit]}`;
 }
 
 /** @param {number} value */

@@ -3,11 +3,11 @@
 /** @import { BackupLag, Backups, DeletedTopic, NodeBackup, RestorePoint, RestorePoints, TopicBackup } from '../operation_types.js' */
 /** @import { View } from '../types.js' */
 import { path } from '../api.js';
-import { h } from '../dom.js';
-import { age, count, sum, timestamp } from '../format.js';
+import { fill, h } from '../dom.js';
+import { age, clock, count, sum, timestamp } from '../format.js';
 import { live } from '../live.js';
 import { Table, numbers } from '../table.js';
-import { badge, button, emptyState, figures, heading, link } from '../widgets.js';
+import { badge, button, card, emptyState, figures, heading, link } from '../widgets.js';
 import { problemList } from './problems.js';
 
 const MODES = { backup: 'Backup', tiered: 'Tiered storage', none: 'None' };
@@ -41,14 +41,29 @@ function lacking({ pendingTopics, lostTopics, unnamedTopics }) {
 }
 
 /**
- * Appends the tables of `millrace backup list`.
- * @param {View} view
+ * The point to which a restore can return with all records.
+ * @param {RestorePoint[]} points The newest first.
  */
-function showRestorePoints(view) {
+function newestCompletePoint(points) {
+  const at = points.findIndex((point) => point.complete);
+  const point = points[at];
+  if (!point) return [h('p', 'lead toned warn', 'None'), h('p', 'muted', 'Make one with millrace backup now.')];
+
+  const now = Date.now();
+  const newer = at > 0 ? ` ${count(at)} newer ${at === 1 ? 'point is' : 'points are'} not complete.` : '';
+  const note = `It was ${age(Math.max(0, now - point.time))} old when the store was read, at ${clock(now)}.${newer}`;
+  return [h('p', 'lead', timestamp(point.time)), h('p', 'muted', note)];
+}
+
+/**
+ * Appends the tables of `millrace backup list`, and puts the newest complete point into `lead`.
+ * @param {View} view
+ * @param {HTMLElement} lead
+ */
+function showRestorePoints(view, lead) {
   /** @type {Table<RestorePoint>} */
   const points = new Table({
     title: 'Restore points',
-    tools: [button('Refresh', () => refresh(), 'compact push')],
     key: (point) => String(point.time),
     empty: () => emptyState('No restore points', 'Make one with millrace backup now.'),
     columns: [
@@ -71,6 +86,9 @@ function showRestorePoints(view) {
     ],
   });
   const refresh = live(view, 'backups/points', POINTS_REFRESH_MS, [deleted.element, points.element], (/** @type {RestorePoints} */ found) => {
+    const again = button('Refresh', () => refresh(), 'compact');
+    fill(lead, card('Newest complete restore point', [again], ...newestCompletePoint(found.points)));
+    lead.hidden = false;
     points.set(found.points);
     deleted.element.hidden = found.deleted.length === 0;
     deleted.set(found.deleted);
@@ -107,9 +125,10 @@ export function backupsPage(view) {
       numbers('Oldest not uploaded', oldest, age),
     ],
   });
+  const lead = h('div', { hidden: true });
   const root = h('div', 'stack');
   view.root.append(heading('Backups'));
-  live(view, 'backups', 5000, [problems.element, summary.element, nodes.element, topics.element, root], (/** @type {Backups} */ state) => {
+  live(view, 'backups', 5000, [lead, problems.element, summary.element, nodes.element, topics.element, root], (/** @type {Backups} */ state) => {
     // A topic whose leaders have not reported may have a backup.
     const covered = state.topics.filter(({ mode }) => mode !== 'none');
     const isKnown = covered.every(({ lackingOffsets }) => lackingOffsets !== null);
@@ -121,7 +140,7 @@ export function backupsPage(view) {
       ['Oldest not uploaded', isKnown ? age(covered.reduce((most, { ageMs }) => Math.max(most, ageMs ?? 0), 0) || null) : 'Unknown', isKnown ? '' : 'warn'],
     ]);
     nodes.element.hidden = isOff;
-    if (state.hasStore && root.childElementCount === 0) showRestorePoints({ ...view, root });
+    if (state.hasStore && root.childElementCount === 0) showRestorePoints({ ...view, root }, lead);
     nodes.set(state.nodes);
     topics.set(state.topics.sort((a, b) => urgency(b) - urgency(a)));
   });

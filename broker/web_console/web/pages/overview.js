@@ -16,15 +16,16 @@ const MEASURES = {
   Partitions: { value: (shard) => shard.partitions, format: count, scaleMin: 1 },
 };
 
-const SERVICE_TONES = /** @type {const} */ ({ all: 'good', partial: 'bad', none: 'bad', unknown: 'warn' });
+/** The line is shown only if something is wrong, so it is never green. */
+const SERVICE_TONES = /** @type {const} */ ({ all: 'warn', partial: 'bad', none: 'bad', unknown: 'warn' });
 
 /** @param {View} view */
 export function overviewPage(view) {
   const [status, service, problems, summary, heat] = [h('span'), h('div', 'stack'), h('div', 'stack'), figures(), heatMap()];
   const charts = [
-    chart('Throughput', [{ label: 'In', value: (point) => point.bytesIn }, { label: 'Out', value: (point) => point.bytesOut }], byteRate, 1000),
-    chart('Produce latency', [{ label: 'p50', value: (point) => point.produceP50Us }, { label: 'p99', value: (point) => point.produceP99Us }], latency, 1000, { route: 'overview/latency', label: 'Why slow?' }),
-    chart('Requests', [{ label: 'All APIs', value: (point) => point.requests }], perSecond, 10),
+    chart('Throughput', [{ label: 'In', value: (point) => point.bytesIn }, { label: 'Out', value: (point) => point.bytesOut }], { format: byteRate, scaleMin: 1024, base: 1024 }),
+    chart('Produce latency', [{ label: 'p50', value: (point) => point.produceP50Us }, { label: 'p99', value: (point) => point.produceP99Us }], { format: latency, scaleMin: 1000 }, { route: 'overview/latency', label: 'Why slow?' }),
+    chart('Requests', [{ label: 'All APIs', value: (point) => point.requests }], { format: perSecond, scaleMin: 10 }),
   ];
   const nodes = nodeTable();
   view.root.append(heading('Overview', { badges: status }));
@@ -32,7 +33,7 @@ export function overviewPage(view) {
   const content = [service, summary.element, nodes.element, problems, h('div', 'columns', ...charts.map(({ element }) => element)), heat.element];
   live(view, 'overview', 2000, content, (/** @type {Overview} */ cluster) => {
     const isCritical = cluster.problems.some(({ critical }) => critical);
-    fill(status, isCritical ? badge('Unhealthy', 'bad') : cluster.problems.length > 0 ? badge('Degraded', 'warn') : badge('Healthy', 'good'));
+    fill(status, isCritical ? badge('Unhealthy', 'bad') : isDegraded(cluster) ? badge('Degraded', 'warn') : badge('Healthy', 'good'));
     const masks = (cluster.unmatchedMasks ?? []).map((mask) => notice(`The mask ${mask} matches no topic. Check millrace.console.masked.fields.`, 'warn'));
     fill(service, ...serviceNotices(cluster));
     fill(problems, ...healthNotices(cluster), ...masks);
@@ -53,6 +54,11 @@ export function overviewPage(view) {
   });
 }
 
+/** @param {Overview} cluster */
+function isDegraded({ problems, nodes }) {
+  return problems.length > 0 || nodes.some((node) => !node.online);
+}
+
 /** @param {string} message */
 function sentence(message) {
   return `${message.charAt(0).toUpperCase()}${message.slice(1)}.`;
@@ -62,9 +68,10 @@ function sentence(message) {
  * The first line of `millrace cluster health`, unless all is well.
  * @param {Overview} cluster
  */
-function serviceNotices({ service, stale, problems }) {
+function serviceNotices(cluster) {
+  const { service, stale } = cluster;
   return [
-    (service.state !== 'all' || problems.length > 0) && notice(sentence(service.message), SERVICE_TONES[service.state]),
+    (service.state !== 'all' || isDegraded(cluster)) && notice(sentence(service.message), SERVICE_TONES[service.state]),
     stale && notice('This node does not hear from all leaders, so this page may be outdated. Try the console of another node.', 'bad'),
   ];
 }

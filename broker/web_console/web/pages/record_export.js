@@ -14,7 +14,7 @@ import { unparsedText } from './record_query.js';
 import { save } from './record_view.js';
 
 /** The file is built in the browser's memory. */
-const [RECORDS_MAX, BYTES_MAX] = [100_000, 100_000_000];
+const [RECORDS_MAX, BYTES_MAX] = [100_000, 100 * 1024 ** 2];
 const PAGE_RECORDS = 500;
 
 /** @typedef {{partition: number, offset: number, time: number, line: Uint8Array<ArrayBuffer>, truncated: boolean, masked: boolean, undecoded: boolean}} Row */
