@@ -86,7 +86,13 @@ impl Transaction {
         let checks_only_epoch =
             !bumps_epoch && !shard.replicas.images.settings().verifies_transactions;
         let writer = &shard.replicas.transactions;
-        if checks_only_epoch && !partitions.iter().any(|it| writer.lacks_fences(*it)) {
+        // A topic that requires expected offsets, or has done so, omits markers and their fences.
+        let may_omit_markers = |it: &PartitionId| {
+            let topic = image.topic_by_id(it.topic);
+            topic.is_some_and(|it| it.config.conditional_append != config::ConditionalAppend::Off)
+        };
+        let lacks_fences = |it: &PartitionId| writer.lacks_fences(*it) || may_omit_markers(it);
+        if checks_only_epoch && !partitions.iter().any(lacks_fences) {
             return vec![Ok(()); partitions.len()];
         }
         let name =
