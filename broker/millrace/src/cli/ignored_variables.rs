@@ -34,15 +34,22 @@ const CRITICAL_WORDS: [&str; 20] = [
     "users",
 ];
 
+/// A broker key is also about security if it ends with one of these.
+const CRITICAL_KEY_ENDS: [&str; 5] =
+    ["listener.name", "masked.fields", "oidc.client.id", "read.only", "secrets.key"];
+
+const LISTENER_PREFIX: &str = "listener.name.";
+
 /// Keys with these words configure components that a node does not have, or config providers.
-const OTHER_COMPONENTS: [&str; 6] = ["encoder", "jmx", "providers", "rlmm", "rsm", "zookeeper"];
+const OTHER_COMPONENTS: [&str; 8] =
+    ["encoder", "exporter", "jmx", "providers", "reporter", "rlmm", "rsm", "zookeeper"];
 
 /// The variables of the client commands, which may run in the node's container.
 const OF_COMMANDS: [&str; 4] =
     ["MILLRACE_CA_PASSWORD", "MILLRACE_SASL_PASSWORD", "MILLRACE_SASL_TOKEN", "MILLRACE_SASL_USER"];
 
 /// Checks the variables that set no key. `sources` has all of the node's settings, in properties
-/// syntax.
+/// syntax: the file, then the overrides.
 ///
 /// # Errors
 /// One line for each variable that stops the start. Values may be secret, and are left out.
@@ -50,21 +57,31 @@ pub(super) fn check(ignored: &BTreeMap<String, String>, sources: &[&str]) -> Res
     let properties = sources.iter().flat_map(|text| parse_properties(text).unwrap_or_default());
     let settings: BTreeMap<String, String> = properties.map(|it| (it.key, it.value)).collect();
 
-    let mut errors = Vec::new();
+    let mut errors = misspelled_listeners(&settings, sources.get(1..).unwrap_or_default());
     for (name, value) in ignored {
-        let placeholder_end = format!(":{name}}}");
-        if value.is_empty() || settings.values().any(|it| it.contains(&placeholder_end)) {
+        // Kubernetes expands `$(NAME)` in other variables before the node sees them.
+        let uses = [format!(":{name}}}"), format!("\"{value}\"")];
+        if value.is_empty() || settings.values().any(|it| uses.iter().any(|used| it.contains(used)))
+        {
             continue;
         }
 
         let spelled = key_of(name);
-        let meant = key_at_end(&spelled).filter(|key| is_critical(key));
+        let meant = key_at_end(&spelled).filter(|key| is_critical_setting(key, value));
         let is_for_broker = (spelled.starts_with("kafka") || spelled.starts_with("millrace"))
             && !OF_COMMANDS.contains(&name.as_str());
         let name = name.escape_debug();
         match meant {
             _ if words(&spelled).any(|word| OTHER_COMPONENTS.contains(&word)) => {}
+            _ if spelled.contains("confluent.metadata.server.") => {}
             Some(key) if settings.get(key) == Some(value) => {}
+            // The key at the end would apply to all listeners.
+            Some(key) if spelled.contains(LISTENER_PREFIX) && !key.starts_with(LISTENER_PREFIX) => {
+                errors.push(format!(
+                    "{name} would be ignored, but is about security; in the names of the listener \
+                     and the mechanism, write __ for _ and ___ for -"
+                ));
+            }
             Some(key) => errors.push(format!(
                 "{name} would be ignored, but is about security or retention; rename it to {}, or \
                  unset it",
@@ -78,6 +95,40 @@ pub(super) fn check(ignored: &BTreeMap<String, String>, sources: &[&str]) -> Res
         }
     }
     if errors.is_empty() { Ok(()) } else { Err(errors.join("\n")) }
+}
+
+/// One error for each critical override whose listener has a dot in place of `_` or `-`, which makes
+/// it a key of a listener that does not exist.
+fn misspelled_listeners(settings: &BTreeMap<String, String>, overrides: &[&str]) -> Vec<String> {
+    let endpoints = settings.get("listeners").into_iter().flat_map(|list| list.split(','));
+    let names = endpoints.filter_map(|it| Some(it.split_once("://")?.0.trim().to_lowercase()));
+    let listeners = Vec::from_iter(names);
+
+    let mut errors = Vec::new();
+    let properties = overrides.iter().flat_map(|text| parse_properties(text).unwrap_or_default());
+    for key in properties.map(|it| it.key).filter(|key| is_critical(key)) {
+        let Some(rest) = key.strip_prefix(LISTENER_PREFIX) else { continue };
+        let after = |listener: &str| rest.strip_prefix(listener)?.strip_prefix('.');
+        if listeners.iter().any(|listener| after(listener).is_some()) {
+            continue;
+        }
+
+        let meant =
+            listeners.iter().find_map(|it| Some((it, after(&it.replace(['_', '-'], "."))?)));
+        errors.extend(meant.map(|(listener, suffix)| {
+            let variable = variable_of(&format!("{LISTENER_PREFIX}{listener}.{suffix}"));
+            format!(
+                "{} would be ignored, but is about security; set it as {variable}",
+                key.escape_debug()
+            )
+        }));
+    }
+    errors
+}
+
+fn is_critical_setting(key: &str, value: &str) -> bool {
+    let secures_listener = key == "listeners" && (value.contains("SSL") || value.contains("SASL"));
+    is_critical(key) || secures_listener || CRITICAL_KEY_ENDS.iter().any(|end| key.ends_with(end))
 }
 
 fn words(name: &str) -> impl Iterator<Item = &str> {
@@ -143,6 +194,9 @@ mod tests {
             "KAFKA_SSL_KEYSTORE_FILENAME",
             "KAFKA_CFG_ZOOKEEPER_SSL_CLIENT_ENABLE",
             "KAFKA_ENABLE_KRAFT",
+            "CONFLUENT_METRICS_REPORTER_SSL_TRUSTSTORE_LOCATION",
+            "KAFKA_CONFLUENT_METADATA_SERVER_SSL_KEYSTORE_LOCATION",
+            "BROKER_LISTENERS",
             "MILLRACE_SASL_PASSWORD",
             "SSL_CERT_FILE",
             "SSH_AUTH_SOCK",
@@ -158,5 +212,33 @@ mod tests {
         assert_eq!(check_with("ssl.key.password=${env:MY_SSL_KEY_PASSWORD}"), Ok(()));
         assert_eq!(check_with("ssl.key.password=a"), Ok(()));
         assert!(check_with("ssl.key.password=b").is_err());
+        let expanded = "sasl.jaas.config=M required password=\"a\";";
+        assert_eq!(check_variable("KAFKA_ADMIN_PASSWORD", "a", expanded), Ok(()));
+    }
+
+    #[test]
+    fn an_ignored_variable_that_would_secure_a_port_stops_the_start() {
+        for (name, value) in [
+            ("BROKER_LISTENERS", "SSL://:9093"),
+            ("MILLRACE_CONSOLE_MASKED_FIELDS", "card"),
+            ("MILLRACE_CONSOLE_READ_ONLY", "true"),
+            ("MILLRACE_HTTP_LISTENER_NAME", "EXTERNAL"),
+        ] {
+            assert!(check_variable(name, value, "").unwrap_err().contains("rename it to KAFKA_"));
+        }
+    }
+
+    #[test]
+    fn a_listener_whose_underscore_became_a_dot_stops_the_start() {
+        let check_with = |listeners: &str| {
+            let key = "listener.name.external.ssl.ssl.client.auth=required";
+            check(&BTreeMap::new(), &[&format!("listeners={listeners}"), key])
+        };
+        let error = check_with("A://:1,EXTERNAL_SSL://:2").unwrap_err();
+        assert!(error.ends_with("KAFKA_LISTENER_NAME_EXTERNAL__SSL_SSL_CLIENT_AUTH"), "{error}");
+        assert_eq!(check_with("A://:1"), Ok(()));
+
+        let name = "KAFKA_LISTENER_NAME_SASL_SSL_PLAIN_SASL_JAAS_CONFIG";
+        assert!(check_variable(name, "a", "").unwrap_err().contains("write __ for _"));
     }
 }
