@@ -13,7 +13,7 @@ const WITHOUT_BUCKET: [&str; 9] = ["v1", "v2", "v3", "v4", "v5", "v6", "v7", "v8
 
 fn folders() -> Vec<PathBuf> {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/fixtures");
-    let with_bucket = ["v9-0.3", "v10", "v11", "v12", "v13", "v13-0.4", "v14", "v14-0.5"];
+    let with_bucket = ["v9-0.3", "v10", "v11", "v12", "v13", "v13-0.4", "v14", "v14-0.5", "v15"];
     for name in WITHOUT_BUCKET.into_iter().chain(with_bucket) {
         assert!(root.join(name).is_dir(), "fixtures are never removed, but {name} is missing");
     }
