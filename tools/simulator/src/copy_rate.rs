@@ -121,10 +121,9 @@ fn reassign(side: &'static str, throttle: f64) -> (f64, f64) {
         start_distant(&trio, 200e6);
         trio.settle().await;
         let mut connection = Connection::open(trio.address(0)).await.unwrap();
-        // Each of a node's two shards gets half of the rate.
         let rate = AlterableConfig::default()
             .with_name(text(&format!("{side}.replication.throttled.rate")))
-            .with_value(Some(text(&(2.0 * throttle).to_string())));
+            .with_value(Some(text(&throttle.to_string())));
         let nodes = AlterConfigsResource::default().with_resource_type(BROKER_RESOURCE);
         let request = IncrementalAlterConfigsRequest::default()
             .with_resources(vec![nodes.with_configs(vec![rate])]);
