@@ -99,10 +99,17 @@ fn three_saturated_replicas_write_each_byte_once() {
     }
 }
 
-/// The batches that are in flight during the stall take the WAL, and some of those after them.
+/// The batches that are in flight during the stall may take the WAL, and some of those after them.
+/// Whether they do depends on the moment at which the stall begins.
 #[test]
 fn saturated_replicas_return_to_extents_soon_after_a_stall_of_all_drives() {
-    on_hosts(vec![host(1, 100_000_000, SETTINGS); 3], async |hosts| {
+    let shares = [140, 200, 230, 320].map(wal_share_after_stall);
+    assert!(shares.iter().any(|share| *share > 0.0), "no stall has sent a batch to the WAL");
+}
+
+/// The share of the bytes that take the WAL if all drives stall after `begin_ms`.
+fn wal_share_after_stall(begin_ms: u64) -> f64 {
+    on_hosts(vec![host(1, 100_000_000, SETTINGS); 3], async move |hosts| {
         create(hosts, 12, &[]).await;
         let set_hung = |pattern| {
             for node in &hosts.nodes {
@@ -110,7 +117,7 @@ fn saturated_replicas_return_to_extents_soon_after_a_stall_of_all_drives() {
             }
         };
         let stall = async {
-            sleep(Duration::from_millis(200)).await;
+            sleep(Duration::from_millis(begin_ms)).await;
             set_hung(Some("*"));
             sleep(Duration::from_millis(800)).await;
             set_hung(None);
@@ -121,8 +128,9 @@ fn saturated_replicas_return_to_extents_soon_after_a_stall_of_all_drives() {
 
         let share = most_wal_bytes(hosts) as f64 / hosts.acknowledged_bytes.get() as f64;
         println!("{share:.2} of the bytes took the WAL");
-        assert!(share > 0.0 && share < 0.5, "{share}: {:?}", wal_routes(hosts));
-    });
+        assert!(share < 0.5, "{share}: {:?}", wal_routes(hosts));
+        share
+    })
 }
 
 /// A shard with one partition is the worst case: all its batches take the WAL until the checkpoint.
