@@ -8,6 +8,9 @@ const TOPICS: usize = 10;
 const PARTITIONS_EACH: i32 = 1_000;
 /// The target is 8 KiB; page rounding and metadata copies that are not yet freed add to it.
 const BYTES_EACH_MAX: u64 = 12 << 10;
+/// The threads that a node with two shards starts at their first job, or after it is ready: five
+/// helpers of each shard, the drive's probe and the watchdog.
+const LATE_THREADS_MAX: usize = 2 * 5 + 2;
 
 fn status(node: &Node, field: &str) -> u64 {
     let status = std::fs::read_to_string(format!("/proc/{}/status", node.id()))
@@ -19,6 +22,15 @@ fn status(node: &Node, field: &str) -> u64 {
 
 fn descriptors(node: &Node) -> usize {
     std::fs::read_dir(format!("/proc/{}/fd", node.id())).expect("the node is running").count()
+}
+
+/// The node's own threads. The kernel starts and ends the workers of io_uring as its load changes.
+fn threads(node: &Node) -> usize {
+    let tasks =
+        std::fs::read_dir(format!("/proc/{}/task", node.id())).expect("the node is running");
+    let names =
+        tasks.filter_map(|task| std::fs::read_to_string(task.ok()?.path().join("comm")).ok());
+    names.filter(|name| !name.starts_with("iou-wrk")).count()
 }
 
 #[test]
@@ -44,7 +56,7 @@ fn ten_thousand_idle_partitions_take_little_memory_and_no_descriptor() {
     create(&node, "first", 1, &[]);
     write(&node, "first", 0, 10, 100);
     let (memory, open) = (status(&node, "VmRSS:"), descriptors(&node));
-    let threads = status(&node, "Threads:");
+    let threads_max = threads(&node) + LATE_THREADS_MAX;
     for topic in 0..TOPICS {
         create(&node, &format!("idle-{topic}"), PARTITIONS_EACH, &[]);
     }
@@ -53,7 +65,7 @@ fn ten_thousand_idle_partitions_take_little_memory_and_no_descriptor() {
     assert!(each < BYTES_EACH_MAX, "{each} bytes per partition");
     // A few of the connections that created the topics, and some WAL files, may still be open.
     assert!(descriptors(&node) < open + 10, "{} descriptors, up from {open}", descriptors(&node));
-    assert!(status(&node, "Threads:") <= threads);
+    assert!(threads(&node) <= threads_max, "{} threads", threads(&node));
     write(&node, "idle-7", 0, 100, 100);
     node.kill();
     let node = Node::start(data.path(), 1, &[]);
