@@ -111,6 +111,7 @@ impl MovePolicy {
 pub fn transfer(shard: &Rc<ApiShard>, to: ShardId, connection: MovingConnection) {
     let id = connection.id();
     shard.forget_last_fetch(id);
+    shard.replicas.claims.forget_connection(id.0);
     let (has_share_session, is_counted) =
         (shard.share.connection_left(id.0), shard.quotas.left(id));
     shard.send_to(to, move |there| {

@@ -90,12 +90,22 @@ impl KafkaCode for AppendError {
             AppendError::ReadOnly => ErrorCode::PolicyViolation,
             AppendError::InvalidRecord { .. } => ErrorCode::InvalidRecord,
             AppendError::ConditionFailed { .. } => ErrorCode::OffsetOutOfRange,
+            AppendError::Claimed => ErrorCode::ProducerFenced,
             AppendError::DiskFull | AppendError::Offline => ErrorCode::KafkaStorageError,
             AppendError::Batch(rejection) => rejection.kind().code(),
             AppendError::Sequence(e) => e.code(),
             AppendError::Unverified(e) => e.code(),
             AppendError::TooLarge { .. } => ErrorCode::RecordListTooLarge,
             AppendError::TimedOut => ErrorCode::RequestTimedOut,
+        }
+    }
+}
+
+impl KafkaCode for replica::ClaimError {
+    fn code(&self) -> ErrorCode {
+        match self {
+            Self::NotConditional => ErrorCode::InvalidConfig,
+            Self::Append(error) => error.code(),
         }
     }
 }

@@ -30,6 +30,7 @@ impl KafkaService {
     /// The server is generic over the service, so the caller of [`Server::start`] compiles every
     /// handler. This function keeps that work in this crate.
     pub fn start(shard: Rc<ApiShard>, server: Server) -> RunningServer {
+        shard.replicas.claims.listeners_opened();
         server.start(Rc::new(KafkaService { shard, anonymous: Rc::new(Identity::anonymous()) }))
     }
 
@@ -70,6 +71,7 @@ impl Service for KafkaService {
 
     fn closed(&self, connection: &ConnectionInfo) {
         self.shard.share.connection_closed(connection.id.0);
+        self.shard.replicas.claims.connection_closed(connection.id.0);
         self.shard.quotas.closed(connection);
         self.shard.forget_last_fetch(connection.id);
     }

@@ -138,6 +138,7 @@ fn as_failure(error: &AppendError) -> AppendFailure {
         | AppendError::InvalidRecord { .. }
         | AppendError::CheckUnavailable(_)
         | AppendError::ConditionFailed { .. }
+        | AppendError::Claimed
         | AppendError::ReadOnly
         | AppendError::Deleting
         | AppendError::TooManyProducers

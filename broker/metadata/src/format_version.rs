@@ -46,7 +46,7 @@ impl FormatVersion {
     pub const V13: FormatVersion = FormatVersion(13);
     /// Adds `millrace.conditional.append`, subnets in ACLs and static members of streams groups.
     pub const V14: FormatVersion = FormatVersion(14);
-    /// Adds the replicas that reassignments leave lagging, and the first leaders of groups.
+    /// Adds the replicas that reassignments leave lagging, the first leaders of groups, and claims.
     pub const V15: FormatVersion = FormatVersion(15);
     /// The highest version that this build reads and writes.
     pub const LATEST: FormatVersion = FormatVersion::V15;

@@ -6,6 +6,7 @@
 #![forbid(unsafe_code)]
 
 mod admission;
+mod claim;
 mod cold_log;
 mod fences;
 mod lifecycle;
@@ -20,6 +21,7 @@ mod transactions;
 mod wake;
 
 pub use admission::{BatchSource, TxnGuard};
+pub use claim::{Claim, ClaimState, Holder};
 pub use cold_log::{ColdLog, DecodeColdLog};
 pub use partition_state::{AppendOutcome, PartitionState, ReadStart};
 pub use producer::{ActiveProducer, BatchSequence, SequenceError};

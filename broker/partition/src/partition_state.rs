@@ -28,6 +28,7 @@ use record::{BatchHeader, EndTxnMarker};
 use runtime::Mutant;
 
 use crate::admission::{self, BatchSource};
+use crate::claim::Claim;
 use crate::cold_log::ColdLog;
 use crate::lifecycle::{IllegalTransition, Lifecycle};
 use crate::producer::{BatchSequence, SequenceCheck, SequenceError};
@@ -137,7 +138,7 @@ impl PartitionState {
             log_start_offset: start,
             end: start,
             epochs: self.cold_end().map(|_| self.epochs.clone()).unwrap_or_default(),
-            producers: ProducerStates::default(),
+            producers: self.producers.without_batches(),
             cold_log: self.cold_log().map(ColdLog::duplicate),
             handovers: self.handovers,
             purge: Purge::default(),
@@ -182,12 +183,17 @@ impl PartitionState {
         })
     }
 
-    /// Ends a transaction without a marker if the topic requires expected offsets and the
-    /// transaction has no batch here. Returns false if the marker must be appended. The marker would
-    /// move the end of the log, which fences the topic's writer.
+    /// Ends a transaction without a marker if the topic requires expected offsets or the partition is
+    /// claimed, and the transaction has no batch here. Returns false if the marker must be appended.
+    /// The marker would move the end of the log, which fences the partition's writer.
     pub fn omit_marker(&mut self, producer_id: i64) -> bool {
         let producer = self.producers.get(producer_id);
-        let is_omitted = self.config.conditional_append == ConditionalAppend::Required
+        let has_sole_writer = match self.config.conditional_append {
+            ConditionalAppend::Off => false,
+            ConditionalAppend::Allowed => self.claim().latest().holder.is_some(),
+            ConditionalAppend::Required => true,
+        };
+        let is_omitted = has_sole_writer
             && self.accepts_batches()
             && producer.is_none_or(|it| it.open_transaction().is_none());
         if is_omitted {
@@ -290,6 +296,19 @@ impl PartitionState {
         Wake::LogStart(to)
     }
 
+    /// Records that the leader has proposed a claim. Later batches are checked against it.
+    pub fn claim_proposed(&mut self, claim: Claim) {
+        self.producers.claim.propose(claim);
+    }
+
+    /// Applies a claim from the Raft log.
+    pub fn commit_claim(&mut self, claim: Claim) -> Wake {
+        if self.leads() || !Mutant::ClaimNotReplicated.is_on() {
+            self.producers.claim.commit(claim);
+        }
+        if self.claim().is_changing() { Wake::None } else { Wake::Claim }
+    }
+
     /// Records that the leader has proposed `to` as the log start offset.
     pub fn log_start_proposed(&mut self, to: i64) {
         if let Lifecycle::Leader { proposed_log_start }
@@ -322,14 +341,23 @@ impl PartitionState {
             self.log_end_offset = self.high_watermark;
         }
         self.epochs.truncate_from_end(self.high_watermark);
+        self.producers.claim.forget_proposed();
         self.assert_offsets_in_order();
         (Wake::All, self.producers.forget_from(self.high_watermark))
     }
 
-    /// Adopts another replica's producer state at `end`, if this log also ends there. A leader
-    /// keeps its own state, which also covers batches in flight.
-    pub fn adopt_producers(&mut self, end: i64, producers: ProducerStates) {
-        if !self.leads() && self.high_watermark == end && self.log_end_offset == end {
+    /// Adopts another replica's producer state at `end`, if this log also ends there, and in any case
+    /// the later of both claims. A leader keeps its own state, which also covers batches in flight.
+    pub fn adopt_producers(&mut self, end: i64, mut producers: ProducerStates) {
+        if self.leads() {
+            return;
+        }
+
+        if let Some(claim) = producers.claim.committed() {
+            self.producers.claim.commit(claim);
+        }
+        if self.high_watermark == end && self.log_end_offset == end {
+            producers.claim = std::mem::take(&mut self.producers.claim);
             self.transactions.adopt(&producers);
             self.producers = producers;
         }
@@ -400,7 +428,7 @@ impl PartitionState {
     pub fn lead(&mut self, leader_epoch: i32) {
         if leader_epoch > self.leader_epoch || self.epochs.latest().is_none() {
             if Mutant::NewLeaderForgetsProducers.is_on() {
-                self.producers = ProducerStates::default();
+                self.producers = self.producers.without_batches();
             }
             self.leader_epoch = self.leader_epoch.max(leader_epoch);
             self.epochs.assign(self.leader_epoch, self.log_end_offset);

@@ -16,10 +16,14 @@ use record::BatchHeader;
 use runtime::Mutant;
 use runtime::collections::HashMap;
 
+use crate::claim::{Claim, ClaimState};
 use crate::fences::{Dropped, Fences, shrink};
 use crate::producer::{
     ActiveProducer, BATCHES_MAX, Producer, SequenceCheck, SequenceError, TxnState,
 };
+
+/// Stands for "none" in a snapshot whose claim follows the time of the latest dropped fence.
+const NO_DROPPED_FENCE: i64 = i64::MIN;
 
 /// A producer's batch that the partition rejected or discarded.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -71,6 +75,8 @@ pub struct ProducerStates {
     restored_ms: Option<i64>,
     /// How many markers the leader has left out of the log. Not stored.
     omitted_markers: u64,
+    /// The producer that may write.
+    pub(crate) claim: ClaimState,
 }
 
 /// Which of a partition's producers are forgotten. One with an open transaction always stays.
@@ -89,6 +95,13 @@ pub enum Eviction {
 }
 
 impl ProducerStates {
+    /// The state of a log that has lost its batches: only the committed claim.
+    pub(crate) fn without_batches(&self) -> ProducerStates {
+        let mut claim = self.claim.clone();
+        claim.forget_proposed();
+        ProducerStates { claim, ..ProducerStates::default() }
+    }
+
     pub(super) fn get(&self, producer_id: i64) -> Option<&Producer> {
         self.by_id.get(&producer_id).or_else(|| self.fences.by_id.get(&producer_id))
     }
@@ -302,7 +315,8 @@ impl ProducerStates {
 
     /// The state as of `end` (exclusive), which is at or after the end of the segments. Empty when
     /// there is none. The list of producers is followed by the transaction state of those that have
-    /// one, if any do, and by the time of the latest dropped fence, if there is one.
+    /// one, by the time of the latest dropped fence, and by the latest committed claim. It ends
+    /// after the last of these parts that exists.
     pub fn snapshot(&self, end: i64) -> Vec<u8> {
         let current = self.by_id.iter().chain(&self.fences.by_id);
         let mut at_end: BTreeMap<i64, _> = current.map(|(id, p)| (*id, Some(p))).collect();
@@ -317,11 +331,16 @@ impl ProducerStates {
                 all.push((id, producer));
             }
         }
-        let encoded = match self.fences.dropped {
-            Some(dropped) => postcard::to_allocvec(&(all, transactional, dropped.seen_ms)),
-            None if all.is_empty() => Ok(Vec::new()),
-            None if transactional.is_empty() => postcard::to_allocvec(&all),
-            None => postcard::to_allocvec(&(all, transactional)),
+        let dropped_ms = self.fences.dropped.map(|dropped| dropped.seen_ms);
+        let encoded = match (dropped_ms, self.claim.committed()) {
+            (_, Some(claim)) if !Mutant::ClaimNotStored.is_on() => {
+                let dropped_ms = dropped_ms.unwrap_or(NO_DROPPED_FENCE);
+                postcard::to_allocvec(&(all, transactional, dropped_ms, claim))
+            }
+            (Some(dropped_ms), _) => postcard::to_allocvec(&(all, transactional, dropped_ms)),
+            (None, _) if all.is_empty() => Ok(Vec::new()),
+            (None, _) if transactional.is_empty() => postcard::to_allocvec(&all),
+            (None, _) => postcard::to_allocvec(&(all, transactional)),
         };
         encoded.expect("producer state has no unserialisable types")
     }
@@ -347,9 +366,15 @@ impl ProducerStates {
         if Mutant::OpenTransactionsForgotten.is_on() {
             transactional.clear();
         }
-        if !rest.is_empty() {
-            let seen_ms: i64 = postcard::from_bytes(rest).map_err(invalid)?;
+        let (seen_ms, rest): (i64, _) = match rest {
+            [] => (NO_DROPPED_FENCE, rest),
+            rest => postcard::take_from_bytes(rest).map_err(invalid)?,
+        };
+        if seen_ms != NO_DROPPED_FENCE {
             states.fences.dropped = Some(Dropped { seen_ms: seen_ms.min(now_ms), marker_end: 0 });
+        }
+        if !rest.is_empty() {
+            states.claim.commit(postcard::from_bytes::<Claim>(rest).map_err(invalid)?);
         }
         for (id, mut producer) in all {
             producer.seen_ms = producer.seen_ms.min(now_ms);

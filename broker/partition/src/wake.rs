@@ -12,6 +12,8 @@ pub enum Wake {
     Committed(i64),
     /// Fetches, and the deletions up to this log start offset.
     LogStart(i64),
+    /// The requests that wait for the commit of a claim.
+    Claim,
     /// All, which then find that the partition or its leadership is gone.
     All,
 }

@@ -19,7 +19,7 @@
 //! | `checkpoint/` | checkpoints, and the task that schedules them and flushes |
 //! | `jobs/` | the handles through which background jobs reach a log |
 //! | `leadership/` | changes of leadership; proposing log start offsets |
-//! | `append/` | validation, offsets and proposals |
+//! | `append/` | validation, claims, offsets and proposals |
 //! | `transactions/` | first batches and markers of transactions |
 //! | `mirrored/` | appends at the offsets of another cluster |
 //! | `apply/` | committed entries |
@@ -53,6 +53,7 @@ pub use acks::append_error::{AppendError, Rejected, VerifyError};
 pub use acks::append_part::{AppendPart, AppendResponse, Appended, Origin};
 pub use append::appender::Appender;
 pub use append::check::{AppendCheck, BatchScanner, PendingCheck, ValidRecords};
+pub use append::claims::{ClaimError, ClaimResult, Claims};
 pub use append::stopwatch::ProduceStopwatch;
 pub use append::times::AppendTimes;
 pub use append::validation::BatchScan;

@@ -17,6 +17,7 @@ use record::Scratch;
 use crate::acks::acknowledger::Acknowledger;
 use crate::append::appender::Appender;
 use crate::append::check::AppendCheck;
+use crate::append::claims::Claims;
 use crate::append::large_batch::LargeBatches;
 use crate::apply::applier::Applier;
 use crate::apply::extent_replay::ExtentReplay;
@@ -134,6 +135,8 @@ pub struct ReplicaShard {
     pub leadership: Rc<LeaderTracker>,
     /// Moves log start offsets through the Raft log.
     pub log_start: Rc<LogStartProposer>,
+    /// Passes the claims of partitions between writers.
+    pub claims: Rc<Claims>,
     /// The shard's buffers for decompression.
     pub scratch: Rc<RefCell<Scratch>>,
     /// Appends batches to partitions.
@@ -243,12 +246,15 @@ impl ReplicaShard {
         let log_start = Rc::new(part! { LogStartProposer:
             membership, raft, lookups, leadership
         });
+        let claims = router.register(part! { Claims:
+            shard, images, partitions, disk, log_start; state: Default::default()
+        });
         let append_check = Hook::default();
         let scratch = Rc::new(RefCell::new(Scratch::new(DECOMPRESSED_BYTES_MAX)));
         let large_batches = Rc::new(LargeBatches::new(&shard, &append_check));
         let appender = Rc::new(part! { Appender:
             shard, images, partitions, raft, backlog, disk, acknowledger, retries, producers,
-            leadership, extent_queues, append_check, scratch, large_batches
+            leadership, claims, extent_queues, append_check, scratch, large_batches
         });
         let transactions =
             TransactionWriter::new(&shard, &partitions, &producers, &appender, &lookups);
@@ -300,6 +306,7 @@ impl ReplicaShard {
             checkpointer,
             leadership,
             log_start,
+            claims,
             scratch,
             appender,
             transactions,

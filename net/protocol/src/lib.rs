@@ -12,6 +12,7 @@
 pub mod api;
 pub mod api_versions;
 pub mod balancing;
+pub mod claim;
 pub mod clients;
 pub mod codec;
 pub mod copy;

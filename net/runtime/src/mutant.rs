@@ -39,6 +39,8 @@ mutants! {
     CheckpointClaimsTooMuch = "checkpoint-claims-too-much",
     CheckpointMissesLogChanges = "checkpoint-misses-log-changes",
     CheckpointWithoutSync = "checkpoint-without-sync",
+    ClaimNotReplicated = "claim-not-replicated",
+    ClaimNotStored = "claim-not-stored",
     CleanerDropsUnchangedBatches = "cleaner-drops-unchanged-batches",
     CleanerKeepsAborted = "cleaner-keeps-aborted",
     CommitBeforeDurable = "commit-before-durable",

@@ -77,3 +77,17 @@ pub fn set_expected_offset(batch: &mut [u8], offset: i64) {
     batch[BASE_OFFSET..][..size_of::<i64>()]
         .copy_from_slice(&offset.saturating_add(1).to_be_bytes());
 }
+
+/// The partition leader epoch of a conditional batch whose writer holds the partition's claim. The
+/// checksum does not cover that field, and the leader overwrites it.
+const CLAIMED: i32 = -0x4d52;
+
+/// Whether a produced batch may be appended only while its producer holds the partition's claim.
+pub fn is_claimed(batch: &[u8]) -> bool {
+    expected_offset(batch).is_some() && i32_at(batch, PARTITION_LEADER_EPOCH) == CLAIMED
+}
+
+/// Marks a finished, conditional batch as [claimed](is_claimed).
+pub fn set_claimed(batch: &mut [u8]) {
+    batch[PARTITION_LEADER_EPOCH..][..size_of::<i32>()].copy_from_slice(&CLAIMED.to_be_bytes());
+}

@@ -28,6 +28,10 @@ const DEBUGGING_REPLICA_ID: i32 = -2;
 
 /// Handles a ListOffsets request.
 pub async fn handle(ctx: RequestContext, request: ListOffsetsRequest) -> ListOffsetsResponse {
+    if let Some(field) = request.unknown_tagged_fields.get(&protocol::claim::TAG.into()) {
+        return super::claims::handle(ctx, field.clone()).await;
+    }
+
     let (version, isolation) = (ctx.version(), request.isolation_level);
     let view = ctx.metadata();
     let requested_topics = by_name(&request).await;

@@ -7,6 +7,7 @@
 pub mod access;
 pub mod alter_replica_log_dirs;
 pub mod api_versions;
+mod claims;
 pub mod configs;
 pub mod delete_records;
 pub mod describe_cluster;

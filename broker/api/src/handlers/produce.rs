@@ -319,6 +319,7 @@ fn write_partition(
         error,
         AppendError::TooManyProducers
             | AppendError::ReadOnly
+            | AppendError::Claimed
             | AppendError::CheckUnavailable(_)
             | AppendError::Unverified(
                 VerifyError::Unavailable | VerifyError::NotInTransaction { is_abortable: false }

@@ -9,6 +9,7 @@
 
 mod authorized;
 mod change;
+mod claims;
 mod cluster;
 mod deletions;
 mod group;

@@ -10,6 +10,7 @@ use record::BatchHeader;
 use runtime::Mutant;
 
 use super::{PartitionState, ReadStart};
+use crate::claim::ClaimState;
 use crate::cold_log::ColdLog;
 use crate::lifecycle::Lifecycle::{Adding, Follower, Leader, SealedFollower, SealedLeader};
 use crate::producer::{SequenceCheck, SequenceError};
@@ -127,6 +128,11 @@ impl PartitionState {
     /// True if the log has never held records, so a checkpoint can omit it.
     pub fn is_untouched(&self) -> bool {
         self.log_end_offset == 0 && self.log_start_offset == 0
+    }
+
+    /// The producer that may write, on a topic with conditional appends.
+    pub fn claim(&self) -> &ClaimState {
+        &self.producers.claim
     }
 
     /// First offset of the local log. Clients see [`PartitionState::earliest_offset`].

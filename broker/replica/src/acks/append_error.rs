@@ -68,6 +68,9 @@ pub enum AppendError {
         /// The actual one.
         log_end_offset: i64,
     },
+    /// A producer other than the batch's holds the partition's claim, or the batch's claim has ended.
+    #[error("another writer has claimed the partition")]
+    Claimed,
     /// The topic is a copy that has not been promoted.
     #[error("the topic is a read-only copy until its import finishes or its link promotes it")]
     ReadOnly,
@@ -145,6 +148,7 @@ pub(crate) fn will_be_retried(error: &AppendError) -> bool {
         | AppendError::TooLarge { .. }
         | AppendError::InvalidRecord { .. }
         | AppendError::ConditionFailed { .. }
+        | AppendError::Claimed
         | AppendError::ReadOnly
         | AppendError::Deleting
         | AppendError::TimedOut

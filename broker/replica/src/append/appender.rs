@@ -20,7 +20,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
-use config::TopicConfig;
+use config::{ConditionalAppend, TopicConfig};
 use context::{Images, ShardContext};
 use metadata::{Offset, node_of};
 use partition::BatchSource;
@@ -37,6 +37,7 @@ use crate::acks::append_part::{AppendPart, AppendResponse, Appended, Origin};
 use crate::acks::queued_acks::QueuedAcks;
 use crate::acks::replica_acks::ReplicaAcks;
 use crate::append::check::{AppendCheck, PendingCheck, is_checked, run_check};
+use crate::append::claims::Claims;
 use crate::append::large_batch::LargeBatches;
 use crate::append::placement::Placement;
 use crate::append::queue::WaitingParts;
@@ -96,6 +97,7 @@ pub struct Appender {
     pub(crate) retries: Rc<RetryTracker>,
     pub(crate) producers: Rc<ProducerLimiter>,
     pub(crate) leadership: Rc<LeaderTracker>,
+    pub(crate) claims: Rc<Claims>,
     pub(crate) extent_queues: Rc<ExtentQueues>,
     pub(crate) append_check: Hook<dyn AppendCheck>,
     pub(crate) scratch: Rc<RefCell<Scratch>>,
@@ -412,6 +414,11 @@ impl Appender {
         }
         if let Origin::Client { sender, .. } = origin {
             self.producers.admit_producer(&partition, &validated.header, sender)?;
+            if config.conditional_append != ConditionalAppend::Off
+                && !self.claims.before_batch(&partition, &validated.header, records)?
+            {
+                return Ok(Attempt::NoRoom);
+            }
         }
         place(&validated, replica_acks)
     }

@@ -1,4 +1,5 @@
-//! Conditional appends: a batch is appended only if the log ends where its writer expects.
+//! Conditional appends: a batch is appended only if the log ends where its writer expects, and no
+//! other writer has claimed the partition.
 //!
 //! Pure; no await separates the check from the append. Source: KAFKA-2260.
 //!
@@ -9,20 +10,66 @@
 use config::ConditionalAppend;
 use partition::{PartitionState, SequenceError};
 use record::BatchHeader;
+use record::layout::{expected_offset, is_claimed};
 use runtime::Mutant;
 
 use crate::acks::append_error::AppendError;
 
-/// Checks a client's valid batch for a topic with `millrace.conditional.append`.
+/// Checks a client's valid batch for a topic with `millrace.conditional.append`. `sent` has the
+/// bytes of the request.
 pub(crate) fn check_condition(
     state: &PartitionState,
     batch: &BatchHeader,
-    expected_offset: Option<i64>,
+    sent: &[u8],
 ) -> Result<(), AppendError> {
     // A retry of a stored batch succeeds, and a gap has its own error.
     if batch.has_producer_id() && !state.producers().is_next(batch) {
         return Ok(());
     }
+
+    check_claim(state, batch, sent)?;
+    check_offset(state, batch, expected_offset(sent))
+}
+
+/// Whether the batch is of a writer without a claim, and only the claim keeps it out. A conditional
+/// writer that continues its sequence may not have noticed the claim, and stays fenced.
+pub(crate) fn is_new_writer(state: &PartitionState, batch: &BatchHeader, sent: &[u8]) -> bool {
+    if is_claimed(sent) {
+        return false;
+    }
+
+    let expected_offset = expected_offset(sent);
+    let is_fenced = expected_offset.is_some() && batch.base_sequence != 0;
+    if batch.has_producer_id() && (is_fenced || !state.producers().is_next(batch)) {
+        return false;
+    }
+    check_offset(state, batch, expected_offset).is_ok()
+}
+
+fn check_claim(
+    state: &PartitionState,
+    batch: &BatchHeader,
+    sent: &[u8],
+) -> Result<(), AppendError> {
+    let claim = state.claim().latest();
+    let is_allowed = if is_claimed(sent) { claim.covers(batch) } else { claim.holder.is_none() };
+    if is_allowed {
+        return Ok(());
+    }
+
+    // Kafka's clients would take PRODUCER_FENCED for the end of their transactional id.
+    if expected_offset(sent).is_none() {
+        let reason = AppendError::Claimed.to_string().into();
+        return Err(AppendError::InvalidRecord { index: 0, reason });
+    }
+    Err(AppendError::Claimed)
+}
+
+fn check_offset(
+    state: &PartitionState,
+    batch: &BatchHeader,
+    expected_offset: Option<i64>,
+) -> Result<(), AppendError> {
     let Some(expected_offset) = expected_offset else {
         let reason = "the topic requires an expected offset (millrace.conditional.append=required)";
         return match state.config().conditional_append {

@@ -2,7 +2,9 @@
 
 pub(crate) mod appender;
 pub(crate) mod check;
+pub(crate) mod claims;
 mod condition;
+mod holders;
 pub(crate) mod large_batch;
 mod placement;
 mod queue;

@@ -121,7 +121,7 @@ impl Placement<'_> {
             && request.origin != Origin::Coordinator
             && !batch.is_control()
         {
-            check_condition(state, batch, record::layout::expected_offset(&part.records))?;
+            check_condition(state, batch, &part.records)?;
         }
         let known = state.producers().counts();
         let outcome = state.propose(batch, (request.source_of)(part), request.producer_clock_ms)?;

@@ -12,7 +12,7 @@ use context::{Images, ShardContext};
 use local_store::log::LostRange;
 use local_store::wal::Wal;
 use metadata::{Image, METADATA_GROUP, PartitionId, RaftGroupId};
-use partition::cached_bytes;
+use partition::{Claim, cached_bytes};
 use raft_group::{
     Accepted, Apply, CommitNeed, Committed, EntryKind, LeadershipChange, Replicated, SnapshotOffer,
     WindowTicket,
@@ -134,7 +134,7 @@ impl Applier {
             let item = item.unwrap_or_else(|e| panic!("{e}: written by another version?"));
             let base_offset = || match item.kind {
                 ItemKind::Batch => Some(BatchHeader::parse(&item.body).ok()?.base_offset),
-                ItemKind::ColdLog | ItemKind::LogStart => None,
+                ItemKind::Claim | ItemKind::ColdLog | ItemKind::LogStart => None,
             };
             let applied =
                 self.partition_in(group, item.partition, base_offset).filter(|partition| {
@@ -188,6 +188,12 @@ impl Applier {
                     }
                 }
                 news
+            }
+            ItemKind::Claim => {
+                let claim = Claim::decode(&item.body)
+                    .unwrap_or_else(|| panic!("claim of {:?} is malformed", partition.id));
+                partition.wake(state.commit_claim(claim));
+                false
             }
             ItemKind::ColdLog => {
                 drop(state);

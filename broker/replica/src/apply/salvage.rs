@@ -116,7 +116,7 @@ impl Salvager {
             && (state.is_adding() || is_at_rest())
     }
 
-    /// Applies the uncommitted batches of frozen partitions. They are durable with the next
+    /// Applies the uncommitted batches and claims of frozen partitions. They are durable with the next
     /// checkpoint.
     pub fn salvage(&self, frozen: &[Rc<Partition>]) {
         let groups = BTreeSet::from_iter(frozen.iter().map(|it| it.state.borrow().group()));
@@ -128,6 +128,7 @@ impl Salvager {
             for run in payloads.iter().filter_map(Run::of) {
                 runs.entry(run.partition).or_default().push(run);
             }
+            salvage_claims(frozen, group, &payloads);
         }
         for partition in frozen {
             assert!(self.is_frozen(partition), "{:?} is not frozen", partition.id);
@@ -170,6 +171,19 @@ impl Salvager {
         let skipped =
             state.known_epoch().max(own.unwrap_or(0)).saturating_add(EpochBase::EPOCHS_SKIPPED);
         skipped.max(state.epochs().latest().map_or(0, |latest| latest.epoch))
+    }
+}
+
+/// A lost leader may have reported these claims as committed.
+fn salvage_claims(frozen: &[Rc<Partition>], group: RaftGroupId, payloads: &[Bytes]) {
+    let items = payloads.iter().flat_map(|payload| entry::items(payload).flatten());
+    for item in items.filter(|item| item.kind == ItemKind::Claim) {
+        let partition = frozen.iter().find(|it| it.id == item.partition);
+        if let Some(partition) = partition.filter(|it| it.state().group() == group)
+            && let Some(claim) = partition::Claim::decode(&item.body)
+        {
+            partition.wake(partition.state.borrow_mut().commit_claim(claim));
+        }
     }
 }
 

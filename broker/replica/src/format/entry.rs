@@ -6,13 +6,13 @@
 //!
 //! | offset | size | field |
 //! |--:|--:|---|
-//! | 0 | 1 | kind: 0 batch, 1 set log start offset, 2 change the cold log, 3 run |
+//! | 0 | 1 | kind: 0 batch, 1 set log start offset, 2 change the cold log, 3 run, 4 change the claim |
 //! | 1 | 1 | durability: 0 disk, 1 memory |
 //! | 2 | 2 | reserved, zero |
 //! | 4 | 4 | partition index |
 //! | 8 | 16 | topic id |
 //! | 24 | 4 | length of the body |
-//! | 28 | n | body: one record batch as stored, an i64 offset, bytes of the cold log's owner, or several batches |
+//! | 28 | n | body: one record batch as stored, an i64 offset, bytes of the cold log's owner, several batches, or a claim |
 //!
 //! A *run* is consecutive batches that the leader has written as an extent (`extents/`). It is the
 //! only item of its entry, and exists from format version 8 on. Readers get one item per batch.
@@ -39,6 +39,8 @@ pub enum ItemKind {
     LogStart,
     /// The body is for [`crate::ColdLogs::apply`].
     ColdLog,
+    /// The body is a [`partition::Claim`]; from format version 15 on.
+    Claim,
 }
 
 /// One item of an entry; `body` is a slice of the entry's payload, no copy.
@@ -77,6 +79,7 @@ pub fn item_header(
         ItemKind::Batch => 0,
         ItemKind::LogStart => 1,
         ItemKind::ColdLog => 2,
+        ItemKind::Claim => 4,
     };
     h[1] = memory as u8;
     h[4..8].copy_from_slice(&partition.index.to_le_bytes());
@@ -167,6 +170,7 @@ impl Items {
             0 | RUN => ItemKind::Batch,
             1 => ItemKind::LogStart,
             2 => ItemKind::ColdLog,
+            4 => ItemKind::Claim,
             _ => return Err(malformed),
         };
         let memory = h[1] == 1;

@@ -73,6 +73,7 @@ impl Adopter {
             let was_served = state.leads();
             state.lead(placement.leader_epoch);
             if state.leads() && !was_served {
+                partition.leads_since.set(runtime::time::Instant::now());
                 self.leadership.note_served(image, placement.group, placement.id);
             }
         }

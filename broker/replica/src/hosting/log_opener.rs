@@ -258,6 +258,7 @@ impl LogOpener {
             load: Default::default(),
             queued: Cell::new(false),
             created_at: Cell::new(created_at),
+            leads_since: Cell::new(runtime::time::Instant::now()),
             append_lock: Semaphore::new(1),
             lock_times: Default::default(),
             extents: Default::default(),

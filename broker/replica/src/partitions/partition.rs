@@ -14,6 +14,7 @@ use local_store::log::{Holes, LeaderEpochs, Log, LogError};
 use metadata::{PartitionId, TopicId};
 use partition::{ColdLog, PartitionState, ProducerStates, Purge, Wake};
 use runtime::sync::Semaphore;
+use runtime::time::Instant;
 
 use crate::format::replica_drives::ReplicaDrives;
 use crate::partitions::extents::PartitionExtents;
@@ -54,6 +55,8 @@ pub struct Partition {
     pub(crate) queued: Cell<bool>,
     /// The metadata index that replicas need to apply this partition's entries.
     pub(crate) created_at: Cell<u64>,
+    /// When this replica last became the leader.
+    pub(crate) leads_since: Cell<Instant>,
     /// Held by a request that waits for room, so that later batches cannot overtake it.
     pub(crate) append_lock: Semaphore,
     /// What the holders of `append_lock` have waited for.
@@ -233,7 +236,10 @@ impl Partition {
 
     /// Whether a checkpoint lists it. With several drives even an empty replica keeps its drive.
     pub(crate) fn is_checkpointed(&self) -> bool {
-        !self.state.borrow().is_untouched() || self.stored_drives().is_some()
+        let state = self.state.borrow();
+        !state.is_untouched()
+            || state.claim().committed().is_some()
+            || self.stored_drives().is_some()
     }
 
     /// Assigns the replica to `drive`. Its log must be offline, or must have been copied there.
@@ -252,6 +258,7 @@ impl Partition {
             Wake::Fetches => waiters.wake_fetches(),
             Wake::Committed(high_watermark) => waiters.advanced(high_watermark),
             Wake::LogStart(offset) => waiters.log_start_advanced(offset),
+            Wake::Claim => waiters.claim_committed(),
             Wake::All => waiters.close(),
         }
     }

@@ -109,6 +109,7 @@ pub struct Waiters {
     partition: PartitionId,
     produce: VecDeque<(i64, ProduceTicket)>,
     log_start: Vec<(i64, ProduceTicket)>,
+    claim: Vec<ProduceTicket>,
     /// Sorted by number, oldest first. Bounded by the node's connections and fetch sessions. A
     /// lower limit would not help: an evicted fetch registers again at once, in a busy loop.
     fetch: VecDeque<Rc<FetchSignal>>,
@@ -117,8 +118,8 @@ pub struct Waiters {
 impl Waiters {
     /// No waiters.
     pub fn new(partition: PartitionId) -> Waiters {
-        let (produce, log_start, fetch) = Default::default();
-        Waiters { partition, produce, log_start, fetch }
+        let (produce, log_start, claim, fetch) = Default::default();
+        Waiters { partition, produce, log_start, claim, fetch }
     }
 
     /// Completes `ticket` once everything up to `last_offset` is committed.
@@ -144,6 +145,19 @@ impl Waiters {
     pub(super) fn log_start_advanced(&mut self, offset: i64) {
         self.wake_fetches();
         self.log_start.retain(|(to, _)| *to > offset);
+    }
+
+    /// Completes `ticket` once the proposed claim is committed.
+    pub(crate) fn wait_claim(&mut self, ticket: ProduceTicket) {
+        if self.claim.len() == self.claim.capacity() {
+            self.claim.retain(|earlier| !earlier.is_expired());
+        }
+        self.claim.push(ticket);
+    }
+
+    /// Completes the tickets that wait for a claim.
+    pub(super) fn claim_committed(&mut self) {
+        self.claim = Vec::new();
     }
 
     /// Fires `signal` at the next change, unless [`Waiters::forget`] is called first.
@@ -194,6 +208,7 @@ impl Waiters {
     pub fn close(&mut self) {
         self.produce.clear();
         self.log_start.clear();
+        self.claim.clear();
         self.wake_fetches();
     }
 }

@@ -9,13 +9,14 @@
 
 use super::requests::REQUESTS;
 
-/// Requests with a tagged field of Millrace's own ([`crate::balancing`], [`crate::clients`],
-/// [`crate::coverage`], [`crate::health`], [`crate::latency`], [`crate::log_dirs`],
-/// [`crate::metrics_page`], [`crate::recovery`], [`crate::api::CONFIRM_LEADER_TAG`]). They take
-/// precedence over Kafka's. No handler sees a field that is missing here.
+/// Requests with a tagged field of Millrace's own ([`crate::balancing`], [`crate::claim`],
+/// [`crate::clients`], [`crate::coverage`], [`crate::health`], [`crate::latency`],
+/// [`crate::log_dirs`], [`crate::metrics_page`], [`crate::recovery`],
+/// [`crate::api::CONFIRM_LEADER_TAG`]). They take precedence over Kafka's. No handler sees a field
+/// that is missing here.
 const EXTENDED: &[(i16, i16, i16, &str)] = &[
-    (2, 6, 9, "41<80;c<40;448{}>{}>{10000:1}"),
-    (2, 10, 11, "41<80;c<40;448{}>{}>4{10000:1}"),
+    (2, 6, 9, "41<80;c<40;448{}>{}>{10000:1,10001:4<48;U418284>}"),
+    (2, 10, 11, "41<80;c<40;448{}>{}>4{10000:1,10001:4<48;U418284>}"),
     (35, 2, 5, "?<80;c<4;4>{}>{10000:1}"),
     (43, 2, 2, "1?<80;c<4;4>{}>4{10000:1<4;4>,10001:<4;4>}"),
     (45, 0, 0, "4<80;c<56;4?<4;4>{}>{}>{10000:<2;2>}"),
@@ -179,7 +180,8 @@ mod tests {
             0 13: produce_request::TopicProduceData, produce_request::PartitionProduceData;
             1 18: fetch_request::FetchTopic, fetch_request::FetchPartition,
                 fetch_request::ForgottenTopic, i32;
-            2 11: list_offsets_request::ListOffsetsTopic, list_offsets_request::ListOffsetsPartition;
+            2 11: list_offsets_request::ListOffsetsTopic, list_offsets_request::ListOffsetsPartition,
+                crate::claim::ClaimRequest;
             3 13: metadata_request::MetadataRequestTopic;
             8 10: offset_commit_request::OffsetCommitRequestTopic,
                 offset_commit_request::OffsetCommitRequestPartition;
