@@ -85,7 +85,8 @@ pub enum Error {
     /// [`expect_offset`](crate::Producer::expect_offset).
     #[error(
         "an earlier record of the partition has failed; await its deliveries, then call \
-         expect_offset again if appends are conditional, or else resume sending"
+         wait_for_claim again under a claim, call expect_offset again if appends are conditional, or \
+         else resume sending"
     )]
     EarlierRecordFailed,
     /// The log did not end at the [expected offset](crate::Producer::expect_offset).
@@ -95,6 +96,10 @@ pub enum Error {
         /// The end at the leader, including records that are not replicated yet.
         end_offset: i64,
     },
+    /// The producer does not hold the partition's [claim](crate::Producer::wait_for_claim): it still
+    /// waits for it, has released it, or has lost it to another writer.
+    #[error("this producer does not hold the partition's claim")]
+    ClaimNotHeld,
     /// The transaction's offsets do not cover what was read for it: one of those partitions has
     /// left the consumer or was deleted, or an earlier abort has made the offsets obsolete.
     #[error("the offsets do not match the transaction's input; read again after its abort")]
@@ -148,7 +153,7 @@ impl Error {
     pub fn class(&self) -> ErrorClass {
         match self {
             Error::Broker { code, .. } => code.class(),
-            Error::ConditionFailed { .. } => ErrorClass::Fenced,
+            Error::ConditionFailed { .. } | Error::ClaimNotHeld => ErrorClass::Fenced,
             Error::Stopped { cause, .. } => cause.class(),
             // The delivery of the earlier record says whether to resume the partition.
             Error::EarlierRecordFailed => ErrorClass::Repeat,

@@ -121,6 +121,22 @@ pub enum Event {
         /// The response's body. After an error the broker may still have served the request.
         result: Result<Vec<u8>, Error>,
     },
+    /// This producer holds the partition's [claim](crate::Producer::wait_for_claim), and may send.
+    #[non_exhaustive]
+    Claimed {
+        /// The partition.
+        partition: TopicPartition,
+        /// The offset of this producer's next record. All records before it are committed.
+        end_offset: i64,
+    },
+    /// A claim has passed to another writer, or cannot be obtained. The client does not retry.
+    #[non_exhaustive]
+    ClaimLost {
+        /// The partition.
+        partition: TopicPartition,
+        /// [`Error::ClaimNotHeld`] if another writer has taken over.
+        error: Error,
+    },
 }
 
 #[derive(Debug, Default)]

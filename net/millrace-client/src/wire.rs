@@ -26,6 +26,8 @@ pub(crate) struct Api {
 
 impl Api {
     pub const PRODUCE: Api = Api::new(ApiKey::Produce, 9, 12);
+    /// Version 13 names topics by their ids.
+    pub const CONDITIONAL_PRODUCE: Api = Api::new(ApiKey::Produce, 9, 13);
     pub const FETCH: Api = Api::new(ApiKey::Fetch, 13, 16);
     pub const LIST_OFFSETS: Api = Api::new(ApiKey::ListOffsets, 6, 9);
     pub const METADATA: Api = Api::new(ApiKey::Metadata, 12, 12);

@@ -1,6 +1,8 @@
 //! The idempotent producer: batching, retries, failover and outcomes.
 
-use millrace_client::{Error, ErrorClass, Options, Outcome, Partitioner, ProducerRecord};
+use std::time::Duration;
+
+use millrace_client::{Error, ErrorClass, Event, Options, Outcome, Partitioner, ProducerRecord};
 use protocol::{ApiKey, ErrorCode};
 
 use crate::mock::{Fault, World, options};
@@ -352,4 +354,28 @@ fn a_conditional_batch_takes_no_more_records_in_a_new_epoch() {
         world.run_ms(500);
     }
     assert_written_in_order(&mut world, 5);
+}
+
+#[test]
+fn a_broker_without_claims_ends_the_wait_and_records_need_a_resume() {
+    let mut world = warm(options());
+    let partition = world.topic.partition(0);
+    for timeout in [Duration::from_millis(9), Duration::from_millis((1 << 32) + 100)] {
+        let rejected = world.session.producer(0).wait_for_claim(partition, timeout);
+        assert!(matches!(rejected, Err(Error::Invalid { name: "timeout", .. })), "{rejected:?}");
+    }
+
+    world.session.producer(0).wait_for_claim(partition, Duration::from_secs(1)).unwrap();
+    let early = world.session.producer(0).expect_offset(partition, 1);
+    assert!(matches!(early, Err(Error::WrongState { .. })), "{early:?}");
+    world.run_ms(500);
+
+    let [Event::ClaimLost { error, .. }] = &world.events()[..] else { panic!("no event") };
+    assert_eq!(error.to_string(), "unusable broker: claims need Millrace 0.6");
+    assert_eq!(world.try_send(0, 1), Err(Error::ClaimNotHeld));
+
+    world.session.producer(0).resume(partition).unwrap();
+    world.send(0, 1..2);
+    world.run_ms(500);
+    assert_eq!(outcomes(&mut world), "W");
 }

@@ -89,3 +89,20 @@ fn no_seek_waits_for_earlier_fetches_and_a_quiet_reader_returns_to_one_fetch() {
     world.run_ms(10_000);
     assert_eq!(world.count(ApiKey::Fetch), 2);
 }
+
+#[test]
+fn the_connection_of_a_claim_is_replaced_only_after_the_timeout_of_that_claim() {
+    let mut world = warm(options());
+    world.brokers.grants_claims = true;
+    let partition = world.topic.partition(0);
+    world.session.producer(0).wait_for_claim(partition, Duration::from_secs(8)).unwrap();
+    world.run_ms(100);
+    assert_eq!(world.session.producer(0).claimed_offset(partition), Some(1));
+
+    world.blocked = Some(ApiKey::ListOffsets);
+    world.run_ms(7_000);
+    assert_eq!(world.session.statistics().connections_replaced, 0);
+    world.blocked = None;
+    world.run_ms(3_000);
+    assert_eq!(world.session.statistics().connections_replaced, 1);
+}

@@ -130,8 +130,12 @@ fn traffic(lane: Lane) -> Traffic {
         Lane::Produce => Traffic::Requests,
         Lane::Fetch => Traffic::Responses,
         // The second fetch hands its partitions over to the first within one fetch wait.
-        Lane::SecondFetch | Lane::Metadata | Lane::Group | Lane::Transaction | Lane::Raw => {
-            Traffic::Neither
-        }
+        Lane::SecondFetch
+        | Lane::Metadata
+        | Lane::Group
+        | Lane::Transaction
+        | Lane::Claim
+        | Lane::ClaimWait
+        | Lane::Raw => Traffic::Neither,
     }
 }

@@ -142,6 +142,12 @@ impl Metadata {
         self.by_id.get(&id).copied()
     }
 
+    /// The topic that had this id before it was deleted and created again.
+    pub fn by_former_id(&self, id: Uuid) -> Option<Topic> {
+        let index = self.topics.iter().position(|topic| topic.former_id == Some(id))?;
+        Some(Topic(index as u32))
+    }
+
     pub fn has_unresolved_topics(&self) -> bool {
         self.topics.iter().any(|topic| topic.partitions.is_empty() || topic.dispute.is_some())
     }

@@ -130,7 +130,7 @@ impl Connection {
     pub fn awaits_leader(&self) -> bool {
         let is_for_leader = |pending: &Pending| match pending.call {
             Call::Handshake => self.ready_since.is_some(),
-            call => matches!(call, Call::Produce | Call::Fetch | Call::ListOffsets),
+            call => matches!(call, Call::Produce | Call::Claim | Call::Fetch | Call::ListOffsets),
         };
         self.pending.iter().any(is_for_leader)
     }

@@ -52,6 +52,9 @@ pub(crate) struct Network {
     last_opened: i32,
     open_next_at: Duration,
     cluster_id: Option<Vec<u8>>,
+    /// The longest timeout of the claims that are held. Closing their connection frees them at once, so
+    /// a silence must last at least as long first.
+    pub claim_timeout: Duration,
     /// Of the latest handshake.
     pub versions: Versions,
     /// Without the counts of records.
@@ -81,6 +84,7 @@ impl Network {
             last_opened: i32::MIN,
             open_next_at: Duration::ZERO,
             cluster_id: None,
+            claim_timeout: Duration::ZERO,
             versions: Versions::default(),
             statistics: Statistics::default(),
             actions: VecDeque::new(),
@@ -318,6 +322,11 @@ impl Network {
             if let Some(since) = connection.silent_since() {
                 if self.is_late(connection, clock) && connection.awaits_leader() {
                     suspect_since = suspect_since.max(Some(since));
+                }
+                let keeps_claims =
+                    connection.lane == Lane::Claim && connection.ready_since.is_some();
+                if keeps_claims && !clock.has_reached(since.saturating_add(self.claim_timeout)) {
+                    continue;
                 }
                 if clock.has_reached(since.saturating_add(self.request_timeout)) {
                     self.fail(connection.id, Error::TimedOut, clock);

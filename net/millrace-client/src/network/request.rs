@@ -45,6 +45,9 @@ pub(crate) enum Lane {
     Metadata,
     Group,
     Transaction,
+    /// A broker frees the claims that were taken or kept on it when it closes.
+    Claim,
+    ClaimWait,
     /// The application's own requests.
     Raw,
 }
@@ -66,6 +69,7 @@ pub(crate) enum Call {
     FindCoordinator(Role),
     ProducerId,
     Produce,
+    Claim,
     Transaction,
     Fetch,
     ListOffsets,

@@ -169,9 +169,12 @@ impl Accumulator {
         value: V,
     ) -> Result<Option<V>, Error> {
         let Some(queue) = self.queues.find(partition) else { return Ok(Some(value)) };
-        if queue.is_stopped {
+        if queue.is_stopped || queue.lacks_claim {
             cold_path();
-            return Err(Error::EarlierRecordFailed);
+            return Err(match queue.lacks_claim {
+                true => Error::ClaimNotHeld,
+                false => Error::EarlierRecordFailed,
+            });
         }
         let Some(batch) = queue.open_batch() else { return Ok(Some(value)) };
         self.pool.append(batch, record, timestamp_ms, value)

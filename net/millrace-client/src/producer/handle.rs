@@ -1,8 +1,12 @@
 //! The application's handle on the producer.
 
 use std::hint::cold_path;
+use std::time::Duration;
+
+use protocol::claim::TIMEOUTS_MS;
 
 use super::Sender;
+use super::claim::Terms;
 use super::fencing::Fencing;
 use super::transaction::Transactions;
 use super::value::{InPlace, Value};
@@ -13,6 +17,9 @@ use crate::{
 
 const IN_FLIGHT: Error =
     Error::WrongState { problem: "records are in flight; await their deliveries" };
+const CLAIM_IN_PROGRESS: Error = Error::WrongState {
+    problem: "the partition's claim is awaited or being released; poll until that ends",
+};
 const NOT_TRANSACTIONAL: Error =
     Error::WrongState { problem: "transactions need the option transactional_id" };
 
@@ -58,7 +65,8 @@ impl Producer<'_> {
     /// The record is not accepted after [`Error::BufferFull`], [`Error::RecordTooLarge`], an error
     /// of [`Cluster::partition_count`](crate::Cluster::partition_count), or [`Error::Invalid`] for
     /// its partition or timestamp. A transactional producer needs an open transaction, and repeats
-    /// the error that has made it fail. A stopped partition returns [`Error::EarlierRecordFailed`].
+    /// the error that has made it fail. A stopped partition returns [`Error::EarlierRecordFailed`]
+    /// or [`Error::ClaimNotHeld`].
     #[inline(always)]
     pub fn send(&mut self, record: ProducerRecord<'_>) -> Result<TopicPartition, Error> {
         self.append(&record, record.value)
@@ -132,25 +140,29 @@ impl Producer<'_> {
         self.sender.accumulator.append(record, timestamp_ms, value, &self.cx.metadata)
     }
 
-    /// Accepts records again for a partition that has [stopped](crate::Options::stop_on_failure).
+    /// Accepts records again for a partition that has [stopped](crate::Options::stop_on_failure), or
+    /// whose [claim](Self::wait_for_claim) has ended. The records are then unconditional.
     ///
     /// # Errors
-    /// [`Error::WrongState`] until all its earlier records have their outcomes, and after
-    /// [`expect_offset`](Self::expect_offset).
+    /// [`Error::WrongState`] until all its earlier records have their outcomes, after
+    /// [`expect_offset`](Self::expect_offset), and until the partition's claim has ended.
     pub fn resume(&mut self, partition: TopicPartition) -> Result<(), Error> {
-        if let Some(queue) =
-            self.sender.accumulator.queues.find(partition).filter(|it| it.is_stopped)
-        {
-            if !queue.batches.is_empty() {
-                return Err(IN_FLIGHT);
-            }
-            if queue.next_offset.is_some() {
-                return Err(Error::WrongState {
-                    problem: "appends are conditional; set the expected offset",
-                });
-            }
-            queue.is_stopped = false;
+        let Sender { accumulator, claims, .. } = &mut *self.sender;
+        let queue = accumulator.queues.find(partition);
+        let Some(queue) = queue.filter(|it| it.is_stopped || it.lacks_claim) else { return Ok(()) };
+        if !queue.batches.is_empty() {
+            return Err(IN_FLIGHT);
         }
+        if queue.lacks_claim && claims.has(partition) {
+            return Err(CLAIM_IN_PROGRESS);
+        }
+        if !queue.lacks_claim && queue.next_offset.is_some() {
+            return Err(Error::WrongState {
+                problem: "appends are conditional; set the expected offset",
+            });
+        }
+
+        queue.resume_unconditionally();
         Ok(())
     }
 
@@ -159,12 +171,13 @@ impl Producer<'_> {
     /// `millrace.conditional.append`.
     ///
     /// If the log ends elsewhere, the delivery has [`Error::ConditionFailed`]. After any failure,
-    /// the partition's later records fail too, until you call this again.
+    /// the partition's later records fail too, until you call this again. The offset belongs to the
+    /// present topic of this name: if that is deleted, no record goes to a new one.
     ///
     /// # Errors
-    /// [`Error::WrongState`] for a transactional producer, and until the partition's records
-    /// have their outcomes; [`Error::Invalid`] for the offset or the partition; an error of
-    /// [`Cluster::partition_count`](crate::Cluster::partition_count).
+    /// [`Error::WrongState`] for a transactional producer, until the partition's records have their
+    /// outcomes, and while its claim is awaited or being released; [`Error::Invalid`] for the offset
+    /// or the partition; an error of [`Cluster::partition_count`](crate::Cluster::partition_count).
     pub fn expect_offset(&mut self, partition: TopicPartition, offset: i64) -> Result<(), Error> {
         if self.sender.transactions.is_some() {
             return Err(Error::WrongState {
@@ -174,16 +187,109 @@ impl Producer<'_> {
         if offset < 0 {
             return Err(Error::invalid("offset", "it is negative"));
         }
+        self.warm_up_partition(partition)?;
+
+        let Sender { accumulator, claims, .. } = &mut *self.sender;
+        let queue = accumulator.queues.of(partition);
+        if !queue.batches.is_empty() {
+            return Err(IN_FLIGHT);
+        }
+        let is_claimed = claims.claimed_offset(partition).is_some();
+        if claims.has(partition) && !is_claimed {
+            return Err(CLAIM_IN_PROGRESS);
+        }
+
+        queue.expect_offset(self.cx.metadata.id(partition.topic), offset);
+        queue.is_claimed = is_claimed;
+        Ok(())
+    }
+
+    /// Makes this producer the partition's only writer, as soon as no other holds its claim. The
+    /// topic needs the config `millrace.conditional.append`.
+    ///
+    /// [`Event::Claimed`](crate::Event::Claimed) then has the end of the log, and records are
+    /// appended there, as after [`expect_offset`](Self::expect_offset). Until then, and after
+    /// [`Event::ClaimLost`](crate::Event::ClaimLost), a send returns [`Error::ClaimNotHeld`].
+    ///
+    /// Polls keep the claim. A writer that waits gets it once this one releases it, loses its
+    /// connection, or is silent for `timeout`: 10 ms to one hour.
+    ///
+    /// After a failed record, call this again. A holder gets a new claim without waiting, and learns
+    /// from the end which records were written.
+    ///
+    /// # Errors
+    /// [`Error::WrongState`] for a transactional producer; [`Error::Invalid`] for the timeout or the
+    /// partition; [`Error::BufferFull`] if events are not taken; an error of
+    /// [`Cluster::partition_count`](crate::Cluster::partition_count).
+    pub fn wait_for_claim(
+        &mut self,
+        partition: TopicPartition,
+        timeout: Duration,
+    ) -> Result<(), Error> {
+        self.acquire_claim(partition, timeout, false)
+    }
+
+    /// Like [`wait_for_claim`](Self::wait_for_claim), but takes the claim at once, even from a holder
+    /// that is writing.
+    ///
+    /// # Errors
+    /// As [`wait_for_claim`](Self::wait_for_claim).
+    pub fn claim(&mut self, partition: TopicPartition, timeout: Duration) -> Result<(), Error> {
+        self.acquire_claim(partition, timeout, true)
+    }
+
+    fn acquire_claim(
+        &mut self,
+        partition: TopicPartition,
+        timeout: Duration,
+        seizes: bool,
+    ) -> Result<(), Error> {
+        if self.sender.transactions.is_some() {
+            return Err(Error::WrongState {
+                problem: "a claim cannot be combined with transactional_id",
+            });
+        }
+        if !i32::try_from(timeout.as_millis()).is_ok_and(|ms| TIMEOUTS_MS.contains(&ms)) {
+            return Err(Error::invalid("timeout", "it must be between 10 ms and one hour"));
+        }
+        self.cx.events.check_room()?;
+        self.warm_up_partition(partition)?;
+
+        let terms = Terms { topic_id: self.cx.metadata.id(partition.topic), timeout, seizes };
+        self.sender.claims.acquire(partition, terms);
+        self.sender.accumulator.queues.of(partition).lacks_claim = true;
+        Ok(())
+    }
+
+    /// The end of the log at which this producer got the partition's claim; `None` unless it holds the
+    /// claim. A successor may already have the claim, but then no further record is written.
+    pub fn claimed_offset(&self, partition: TopicPartition) -> Option<i64> {
+        self.sender.claims.claimed_offset(partition)
+    }
+
+    /// Gives up the partition's claim once the records that were sent have their outcomes, or stops
+    /// waiting for it. It is done when the producer [is idle](Self::is_idle), and causes no event.
+    /// Without a claim, it does nothing.
+    ///
+    /// # Errors
+    /// [`Error::Invalid`] if the topic is not this client's.
+    pub fn release_claim(&mut self, partition: TopicPartition) -> Result<(), Error> {
+        self.cx.metadata.check(partition.topic)?;
+        if self.sender.claims.has(partition) {
+            self.sender.claims.release(partition);
+            self.sender.accumulator.queues.of(partition).lacks_claim = true;
+            self.sender.has_work = true;
+        }
+        Ok(())
+    }
+
+    /// Checks that the partition exists, and warms its topic up.
+    fn warm_up_partition(&mut self, partition: TopicPartition) -> Result<(), Error> {
         let count = self.cx.metadata.partition_count(partition.topic)?;
         self.warm_up(partition.topic)?;
         if !(0..count).contains(&partition.partition) {
             return Err(self.sender.accumulator.on_unknown_partition(partition.partition, count));
         }
-        let queue = self.sender.accumulator.queues.of(partition);
-        if !queue.batches.is_empty() {
-            return Err(IN_FLIGHT);
-        }
-        (queue.next_offset, queue.is_stopped) = (Some(offset), false);
         Ok(())
     }
 
@@ -193,7 +299,8 @@ impl Producer<'_> {
         self.sender.accumulator.next_delivery()
     }
 
-    /// Whether every record has its outcome, and no transaction is being committed or aborted.
+    /// Whether every record has its outcome, no transaction is being committed or aborted, and no
+    /// claim is being released.
     ///
     /// A new transactional producer is not idle until it has fenced its predecessors, which may
     /// commit offsets until then. This client's consumer waits for that; one in another client must

@@ -1,18 +1,27 @@
-//! Produce responses, versions 9 to 12, and InitProducerId, versions 3 to 5.
+//! Produce responses, versions 9 to 13, and InitProducerId, versions 3 to 5.
 
 use bytes::BufMut;
-use protocol::ErrorCode as Code;
 use protocol::wire::Reader;
+use protocol::{ErrorCode as Code, Uuid};
 
-use super::queue::ProducerId;
+use super::queue::{ProducerId, Queue};
 use crate::metadata::Leader;
 use crate::wire::{Fault, Parsed, ReadFields, WriteFields};
 use crate::{Error, ErrorCode};
 
 const CURRENT_LEADER_TAG: u32 = 0;
 
+/// From this version on, Produce names topics by their ids.
+pub(super) const TOPIC_IDS_FROM: i16 = 13;
+
+#[derive(Clone, Copy)]
+pub(super) enum TopicKey<'a> {
+    Name(&'a [u8]),
+    Id(Uuid),
+}
+
 pub(super) struct PartitionResult<'a> {
-    pub topic: &'a [u8],
+    pub topic: TopicKey<'a>,
     pub partition: i32,
     pub code: ErrorCode,
     pub message: Option<&'a [u8]>,
@@ -21,9 +30,11 @@ pub(super) struct PartitionResult<'a> {
 }
 
 impl PartitionResult<'_> {
-    pub fn error(&self, is_conditional: bool) -> Error {
+    pub fn error(&self, queue: &Queue) -> Error {
         const UNSUPPORTED: &[u8] = b"an expected offset needs Millrace 0.5 and the topic config millrace.conditional.append";
+        let is_conditional = queue.next_offset.is_some();
         match (self.code.known(), self.base_offset) {
+            (Code::ProducerFenced, _) if queue.is_claimed => Error::ClaimNotHeld,
             (Code::OffsetOutOfRange, end_offset @ 0..) if is_conditional => {
                 Error::ConditionFailed { end_offset }
             }
@@ -38,10 +49,14 @@ impl PartitionResult<'_> {
 /// Reads a Produce response up to its throttle time.
 pub(super) fn read_results<'a>(
     body: &mut Reader<'a>,
+    version: i16,
     mut result: impl FnMut(PartitionResult<'a>),
 ) -> Parsed {
     body.structs(|body| {
-        let topic = body.string(true)?;
+        let topic = match version >= TOPIC_IDS_FROM {
+            true => TopicKey::Id(body.uuid()?),
+            false => TopicKey::Name(body.string(true)?),
+        };
         for _ in 0..body.array_len(true)? {
             let (partition, code, base_offset) = (body.i32()?, body.code()?, body.i64()?);
             let (_log_append_time, _log_start_offset) = (body.i64()?, body.i64()?);

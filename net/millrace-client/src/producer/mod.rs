@@ -2,6 +2,8 @@
 
 mod accumulator;
 mod batch;
+mod claim;
+mod claims;
 mod fencing;
 mod handle;
 mod inputs;

@@ -16,7 +16,7 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use protocol::ErrorCode as Code;
+use protocol::{ErrorCode as Code, Uuid};
 use record::{ProducerFields, increment_sequence};
 
 use super::batch::{Attempt, Batch, BatchPool};
@@ -50,6 +50,12 @@ pub(super) struct Queue {
     pub is_stopped: bool,
     /// The expected offset of the next new batch, if appends are conditional.
     pub next_offset: Option<i64>,
+    /// The incarnation of the topic that `next_offset` belongs to.
+    pub topic_id: Uuid,
+    /// Whether its batches are valid only under the partition's claim.
+    pub is_claimed: bool,
+    /// Whether it takes no records, because its claim is awaited or has ended.
+    pub lacks_claim: bool,
     pub retry_at: Duration,
 }
 
@@ -179,7 +185,13 @@ impl Queue {
             }
             batch.numbering = None;
         }
-        (self.confirmed_at, self.possible_gap) = (None, None);
+        self.begin_epoch()
+    }
+
+    /// Begins a new epoch, in which no batch has a sequence yet. Returns the producer id if it has no
+    /// epochs left.
+    pub fn begin_epoch(&mut self) -> Option<ProducerId> {
+        (self.confirmed_at, self.possible_gap, self.gap) = (None, None, None);
         let (_, next) = self.numbering.as_mut()?;
         if next.producer_epoch == i16::MAX {
             return self.numbering.take().map(|(given, _)| given);
@@ -187,6 +199,30 @@ impl Queue {
 
         (next.producer_epoch, next.base_sequence) = (next.producer_epoch + 1, 0);
         None
+    }
+
+    /// The producer id and epoch of the next new batch.
+    pub fn producer(&self) -> Option<ProducerId> {
+        let (_, next) = self.numbering?;
+        Some(ProducerId { id: next.producer_id, epoch: next.producer_epoch })
+    }
+
+    /// Makes the next record's append conditional on `offset` in the topic with this id. The queue
+    /// must be empty.
+    pub fn expect_offset(&mut self, topic_id: Uuid, offset: i64) {
+        self.next_offset = Some(offset);
+        self.topic_id = topic_id;
+        self.is_stopped = false;
+        self.lacks_claim = false;
+    }
+
+    /// Takes records again, and appends them at any offset. The queue must be empty.
+    pub fn resume_unconditionally(&mut self) {
+        self.next_offset = None;
+        self.topic_id = Uuid::nil();
+        self.is_stopped = false;
+        self.is_claimed = false;
+        self.lacks_claim = false;
     }
 
     /// The position of the batch to send now.
@@ -282,6 +318,7 @@ fn is_before_append(code: Code) -> bool {
             | Code::InvalidRecord
             | Code::InvalidTimestamp
             | Code::InvalidTopicException
+            | Code::UnknownTopicId
             | Code::UnsupportedCompressionType
             | Code::PolicyViolation
             | Code::OffsetOutOfRange

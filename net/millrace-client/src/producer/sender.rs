@@ -7,15 +7,19 @@
 use std::sync::Arc;
 
 use bytes::BufMut;
-use protocol::ErrorCode as Code;
 use protocol::wire::{Reader, WriteWire};
+use protocol::{ErrorCode as Code, Uuid};
 use record::Compressor;
 
 use super::accumulator::Accumulator;
 use super::batch::Attempt;
+use super::claims::Claims;
 use super::fencing::Fencing;
 use super::inputs::Inputs;
-use super::message::{PartitionResult, read_producer_id, read_results, write_init_producer_id};
+use super::message::{
+    PartitionResult, TOPIC_IDS_FROM, TopicKey, read_producer_id, read_results,
+    write_init_producer_id,
+};
 use super::queue::{ProducerId, is_too_large};
 use super::transaction::Transactions;
 use crate::consumer::Counters;
@@ -35,6 +39,8 @@ const REQUEST_BYTES_MAX: usize = 1 << 20;
 struct Sendable {
     broker: i32,
     connection: ConnectionId,
+    /// The topic's id, if the batch is conditional.
+    topic_id: Option<Uuid>,
     partition: TopicPartition,
     position: usize,
     bytes: usize,
@@ -43,6 +49,7 @@ struct Sendable {
 pub(crate) struct Sender {
     pub(super) accumulator: Accumulator,
     pub(super) transactions: Option<Transactions>,
+    pub claims: Claims,
     /// Of a producer without transactions.
     id: Option<ProducerId>,
     id_inquiry: Inquiry,
@@ -66,6 +73,7 @@ impl Sender {
                 .transactional_id
                 .as_deref()
                 .map(|id| Transactions::new(id, options, Inputs::new(consumer))),
+            claims: Claims::default(),
             id: None,
             id_inquiry: Inquiry::default(),
             id_error: None,
@@ -77,11 +85,13 @@ impl Sender {
         }
     }
 
-    /// Whether every record has its outcome, and no transaction is being ended or fenced.
+    /// Whether every record has its outcome, no transaction is being ended or fenced, and no claim is
+    /// being released.
     pub fn is_idle(&self) -> bool {
         self.accumulator.active.is_empty()
             && !self.transactions.as_ref().is_some_and(Transactions::is_ending)
             && self.fencing() != Fencing::Pending
+            && !self.claims.is_releasing()
     }
 
     /// Whether it has its id, and connections to all leaders of the topics that it produces to.
@@ -139,6 +149,17 @@ impl Sender {
         self.has_work = self.budget == 0;
     }
 
+    /// Takes, keeps and releases claims. It follows [`Self::run`], which ends the finished batches.
+    pub fn run_claims(&mut self, cx: &mut Context) {
+        let had_id = self.id.is_some();
+        self.claims.run(cx, &mut self.accumulator.queues, &mut self.id);
+        self.has_work |= had_id && self.id.is_none();
+    }
+
+    pub fn on_claims(&mut self, cx: &mut Context, response: &mut Response<'_>) -> Parsed {
+        self.claims.on_response(cx, &mut self.accumulator.queues, response)
+    }
+
     fn hold_replicas(&mut self, cx: &mut Context) {
         for (topic, version) in &mut self.accumulator.topics {
             if std::mem::replace(version, cx.metadata.version) != cx.metadata.version {
@@ -155,6 +176,9 @@ impl Sender {
         for partition in active {
             let queue = queues.of(*partition);
             queue.set_deadlines(cx.options.delivery_timeout, &mut cx.clock);
+            if cx.metadata.is_former(partition.topic, queue.topic_id) {
+                queue.fail_all(&Error::broker(Code::UnknownTopicId));
+            }
             if let Some(leader) = cx.metadata.leader(*partition) {
                 queue.follow(leader.broker);
             } else if let Some(error) = cx.metadata.absence(*partition)
@@ -227,6 +251,7 @@ impl Sender {
                 self.sendable.push(Sendable {
                     broker: leader.broker,
                     connection,
+                    topic_id: queue.next_offset.map(|_| queue.topic_id),
                     partition,
                     position,
                     bytes,
@@ -248,10 +273,16 @@ impl Sender {
     /// that no partition starves the later ones.
     fn send(&mut self, cx: &mut Context) {
         let is_v2 = self.transactions.as_ref().is_none_or(Transactions::is_v2);
-        let api = Api::PRODUCE.in_transaction_version(is_v2);
         let timeout_ms = millis(cx.options.request_timeout);
-        for mut rest in self.sendable.chunk_by(|a, b| a.broker == b.broker) {
-            let Sendable { broker, connection, .. } = rest[0];
+        let request_of = |it: &Sendable| (it.broker, it.topic_id.is_some());
+        for mut rest in self.sendable.chunk_by(|a, b| request_of(a) == request_of(b)) {
+            let Sendable { broker, connection, topic_id, .. } = rest[0];
+            let api = match topic_id {
+                Some(_) => Api::CONDITIONAL_PRODUCE,
+                None => Api::PRODUCE.in_transaction_version(is_v2),
+            };
+            let has_ids = topic_id.is_some()
+                && cx.network.versions_of(connection).choose(api) >= Some(TOPIC_IDS_FROM);
             while !rest.is_empty() {
                 let batches;
                 (batches, rest) = rest.split_at(fitting_count(rest));
@@ -260,9 +291,13 @@ impl Sender {
                     out.nullable_text(self.transactions.as_ref().map(Transactions::id));
                     out.put_i16(-1); // acks=all, which idempotence requires
                     out.put_i32(timeout_ms);
-                    let name = |out: &mut Vec<u8>, topic| out.text(metadata.name(topic));
+                    let name = |out: &mut Vec<u8>, (topic, id): (_, Option<Uuid>)| match id {
+                        Some(id) if has_ids => out.put_slice(id.as_bytes()),
+                        _ => out.text(metadata.name(topic)),
+                    };
                     let batch = |out: &mut Vec<u8>, it: &Sendable| {
                         let queue = self.accumulator.queues.of(it.partition);
+                        let is_claimed = queue.is_claimed;
                         let batch = queue.start(it.position, attempt);
                         let bytes = batch.builder.finish_with(&mut self.compressor);
                         let bytes = bytes.expect("compression into memory does not fail");
@@ -273,9 +308,12 @@ impl Sender {
                         if let Some(offset) = batch.expected_offset {
                             record::layout::set_expected_offset(&mut out[start..], offset);
                         }
+                        if is_claimed {
+                            record::layout::set_claimed(&mut out[start..]);
+                        }
                         out.end();
                     };
-                    out.topics(batches, |it| it.partition.topic, name, batch);
+                    out.topics(batches, |it| (it.partition.topic, it.topic_id), name, batch);
                     out.end();
                 });
             }
@@ -289,10 +327,11 @@ impl Sender {
         self.has_work = true;
         // Nothing of a response counts unless all of it parses.
         let mut results = response.body.clone();
-        read_results(&mut response.body, |_| {})?;
+        read_results(&mut response.body, response.version, |_| {})?;
         cx.network.throttle(response.connection, response.body.i32()?, &mut cx.clock);
         cx.read_endpoints(&mut response.body)?;
-        read_results(&mut results, |result| self.on_result(cx, response.serial, &result))?;
+        let on_result = |result| self.on_result(cx, response.serial, &result);
+        read_results(&mut results, response.version, on_result)?;
         let Accumulator { active, queues, .. } = &mut self.accumulator;
         match active.iter().any(|it| queues.of(*it).position_of(response.serial).is_some()) {
             true => Err(Fault::malformed("a produced partition has no result")),
@@ -301,7 +340,11 @@ impl Sender {
     }
 
     fn on_result(&mut self, cx: &mut Context, serial: Serial, result: &PartitionResult<'_>) {
-        let Some(topic) = cx.metadata.by_name(result.topic) else { return };
+        let topic = match result.topic {
+            TopicKey::Name(name) => cx.metadata.by_name(name),
+            TopicKey::Id(id) => cx.metadata.by_id(id).or_else(|| cx.metadata.by_former_id(id)),
+        };
+        let Some(topic) = topic else { return };
         let partition = topic.partition(result.partition);
         let Some(queue) = self.accumulator.queues.find(partition) else { return };
         let Some(position) = queue.position_of(serial) else { return };
@@ -311,7 +354,10 @@ impl Sender {
                 queue.on_written(position, offset, cx.clock.now());
             }
             code => {
-                let error = result.error(queue.next_offset.is_some());
+                let error = result.error(queue);
+                if error == Error::ClaimNotHeld {
+                    self.claims.on_fenced(cx, partition, queue);
+                }
                 queue.on_rejected(position, code, error, self.transactions.is_none());
                 if code.is_retriable() {
                     queue.retry_at = cx.redirect(partition, result.leader);
@@ -330,6 +376,7 @@ impl Sender {
             self.id = self.id.or(Some(read_producer_id(body)?));
         } else if self.id.is_none() && !code.known().is_retriable() {
             self.fail_all(&code.error());
+            self.claims.fail_unnumbered(cx, &code.error());
         }
         Ok(())
     }

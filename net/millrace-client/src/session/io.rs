@@ -59,6 +59,9 @@ impl Io<'_> {
         if has_changed || sender.has_work {
             sender.run(cx);
         }
+        if has_changed || sender.claims.has_calls() {
+            sender.run_claims(cx);
+        }
         if has_changed || receiver.has_work {
             receiver.run(cx, sender.fencing());
         } else if receiver.can_fetch {
@@ -78,6 +81,7 @@ impl Io<'_> {
             cx.has_changed = true;
             match lost.call {
                 Call::Produce | Call::Transaction => sender.on_lost(cx, &lost),
+                Call::Claim => sender.claims.on_lost(lost.serial),
                 Call::Fetch
                 | Call::ListOffsets
                 | Call::OffsetFetch
@@ -194,6 +198,7 @@ impl Io<'_> {
             Call::Handshake => cx.network.on_handshake(response, &mut cx.clock),
             Call::Metadata => on_metadata(cx, response),
             Call::Produce => sender.on_produce(cx, response),
+            Call::Claim => sender.on_claims(cx, response),
             Call::ProducerId => sender.on_producer_id(cx, &mut response.body),
             Call::Transaction => sender.on_transaction(cx, response),
             Call::FindCoordinator(role @ (Role::Transaction | Role::TransactionGroup)) => {

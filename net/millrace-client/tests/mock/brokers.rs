@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 use protocol::api::{request_header_version, response_header_version};
+use protocol::claim::{ClaimResponse, ClaimStatus, TAG};
 use protocol::messages::*;
 use protocol::wire::Reader;
 use protocol::{ApiKey, ApiRequest, ApiResponse, ErrorCode, StrBytes, Uuid};
@@ -26,6 +27,8 @@ pub struct Brokers {
     pub logs: Vec<Log>,
     pub coordinators: Coordinators,
     pub throttle_ms: i32,
+    /// Otherwise the brokers ignore claims, as Kafka does.
+    pub grants_claims: bool,
     /// Whether OffsetCommit 10 is served, which names topics by id.
     pub commits_by_id: bool,
     /// The error for the next request of this API, in [`Self::respond_at_once`].
@@ -118,6 +121,7 @@ impl Brokers {
             logs: vec![log(0), log(1)],
             coordinators: Coordinators::default(),
             throttle_ms: 0,
+            grants_claims: false,
             commits_by_id: true,
             rejection: None,
             tokens: None,
@@ -263,7 +267,7 @@ impl Brokers {
             });
             let results =
                 TopicProduceResponse::default().with_partition_responses(results.collect());
-            response.responses.push(results.with_name(topic.name));
+            response.responses.push(results.with_name(topic.name).with_topic_id(topic.topic_id));
         }
         response
     }
@@ -321,6 +325,19 @@ impl Brokers {
 
     fn list_offsets(&mut self, call: &Call, request: ListOffsetsRequest) -> ListOffsetsResponse {
         use list_offsets_response::*;
+        if self.grants_claims && request.topics.is_empty() {
+            let held = ClaimResponse {
+                error_code: 0,
+                status: ClaimStatus::Held,
+                version: 1,
+                end_offset: 1,
+            };
+            let mut field = Vec::new();
+            held.write(&mut field);
+            return ListOffsetsResponse::default()
+                .with_unknown_tagged_field(TAG.into(), field.into());
+        }
+
         let topics = request.topics.into_iter().map(|topic| {
             let results = topic.partitions.iter().map(|wanted| {
                 let index = wanted.partition_index;
