@@ -26,7 +26,7 @@ def follow_the_manual() -> list[Process]:
     pair = [spawn("sequencer", ["sh", "-c", f"exec {start}"]) for _ in range(2)]
     sh(produce)
     eventually(lambda: expect(sh(f"{consume} | cut -f 5"), "0 0 100\n1 1 70\n"), *pair)
-    expect_failure("requires an expected offset", lambda: millrace("produce", "ledger", stdin="x\n"))
+    expect_failure("another writer has claimed the partition", lambda: millrace("produce", "ledger", stdin="x\n"))
     expect(page.unused(), [])
     return pair
 
@@ -41,7 +41,7 @@ def await_progress(sequencers: list[Process]) -> None:
     eventually(check, *sequencers)
 
 
-def inject_faults(nodes: dict[int, Process], pair: list[Process], takeover_ms: str) -> None:
+def inject_faults(nodes: dict[int, Process], pair: list[Process], timeout_ms: str) -> None:
     def freeze(process: Process) -> None:
         process.send_signal(signal.SIGSTOP)
         await_progress(pair)
@@ -54,7 +54,7 @@ def inject_faults(nodes: dict[int, Process], pair: list[Process], takeover_ms: s
     for _ in range(2):
         pair.pop(0).kill()
         await_progress(pair)
-        pair.append(spawn("sequencer", ["./sequencer", BOOTSTRAP, takeover_ms]))
+        pair.append(spawn("sequencer", ["./sequencer", BOOTSTRAP, timeout_ms]))
     for process in (*pair, nodes[leader()]):
         freeze(process)
     victim = leader()
@@ -78,16 +78,16 @@ def checks(nodes: dict[int, Process]) -> Iterator[str]:
 
     trader = threading.Thread(target=trade, daemon=True)
     trader.start()
-    # Without a delay, both try to be the primary all the time.
-    for takeover_ms in ("200", "0"):
-        inject_faults(nodes, pair, takeover_ms)
+    # With the shortest timeout, a primary that is alive is replaced again and again.
+    for timeout_ms in ("200", "10"):
+        inject_faults(nodes, pair, timeout_ms)
     is_done.set()
     trader.join()
     producer.communicate(timeout=TIMEOUT_S)
     entries = [f"{at} {at} {position}" for at, position in enumerate(accumulate(map(int, read("trades"))))]
     eventually(lambda: expect(read("ledger"), entries), *pair)
     log = (WORK / "sequencer.log").read_text()
-    expect_mention(log, "not at the expected offset")
+    expect_mention(log, "does not hold the partition's claim")
     yield f"{len(entries)} trades have one entry each, in order, after {log.count('primary at')} takeovers"
     for process in pair:
         process.kill()

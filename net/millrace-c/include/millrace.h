@@ -85,6 +85,8 @@ enum millrace_status
     MILLRACE_ERROR_OTHER = -19,
     // The log did not end at the expected offset; see end_offset.
     MILLRACE_ERROR_CONDITION_FAILED = -20,
+    // The partition's claim is awaited, released, or lost to another writer.
+    MILLRACE_ERROR_CLAIM_NOT_HELD = -21,
 };
 #ifndef __cplusplus
 #if __STDC_VERSION__ >= 202311L
@@ -146,6 +148,10 @@ enum millrace_event_kind
     MILLRACE_EVENT_TRANSACTION_ABORTED = 11,
     // The producer is fenced or not authorized, and cannot be used again.
     MILLRACE_EVENT_PRODUCER_FAILED = 12,
+    // This client holds the claim of the one partition; see millrace_claimed_offset.
+    MILLRACE_EVENT_CLAIMED = 13,
+    // The claim of the one partition has passed to another writer, or cannot be obtained; see `error`.
+    MILLRACE_EVENT_CLAIM_LOST = 14,
 };
 #ifndef __cplusplus
 #if __STDC_VERSION__ >= 202311L
@@ -303,6 +309,35 @@ typedef struct {
 #ifdef __cplusplus
 extern "C" {
 #endif // __cplusplus
+
+// Makes this client the partition's only writer, as soon as no other holds its claim. That ends with
+// MILLRACE_EVENT_CLAIMED, and appends are then conditional, as after millrace_expect_offset. Polls
+// keep the claim. A writer that waits gets it once this one releases it, loses its connection, or is
+// silent for `timeout_ms`: 10 to 3,600,000. After a failed record, call this again. The topic needs
+// the config millrace.conditional.append.
+millrace_status millrace_wait_for_claim(millrace_client *client,
+                                        millrace_topic topic,
+                                        int32_t partition,
+                                        int32_t timeout_ms);
+
+// Like millrace_wait_for_claim, but takes the claim at once, even from a holder that is writing.
+millrace_status millrace_claim(millrace_client *client,
+                               millrace_topic topic,
+                               int32_t partition,
+                               int32_t timeout_ms);
+
+// The end of the log at which this client got the partition's claim, which is the offset of its first
+// record. Returns MILLRACE_NONE unless the client holds the claim.
+millrace_status millrace_claimed_offset(millrace_client *client,
+                                        millrace_topic topic,
+                                        int32_t partition,
+                                        int64_t *offset);
+
+// Gives up the partition's claim once the records that were sent have their outcomes, or stops
+// waiting for it. millrace_flush waits for that.
+millrace_status millrace_release_claim(millrace_client *client,
+                                       millrace_topic topic,
+                                       int32_t partition);
 
 // The library's version, such as "1.2.3".
 const char *millrace_version(void);
@@ -548,7 +583,8 @@ millrace_status millrace_next_delivery(millrace_client *client,
 // Connects to the topic's replicas and gets a producer id, so that the first record need not.
 millrace_status millrace_warm_up(millrace_client *client, millrace_topic topic);
 
-// Accepts records again for a partition that has stopped, by the option stop_on_failure.
+// Accepts records again for a partition that has stopped, by the option stop_on_failure, or whose claim
+// has ended. The records are then unconditional.
 millrace_status millrace_resume_sending(millrace_client *client,
                                         millrace_topic topic,
                                         int32_t partition);

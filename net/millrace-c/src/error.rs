@@ -63,6 +63,8 @@ pub enum millrace_status {
     MILLRACE_ERROR_OTHER = -19,
     /// The log did not end at the expected offset; see end_offset.
     MILLRACE_ERROR_CONDITION_FAILED = -20,
+    /// The partition's claim is awaited, released, or lost to another writer.
+    MILLRACE_ERROR_CLAIM_NOT_HELD = -21,
 }
 
 /// What a program can do about an error.
@@ -170,6 +172,7 @@ impl Failure {
             Error::NoCommittedOffset => MILLRACE_ERROR_NO_COMMITTED_OFFSET,
             Error::Stopped { .. } => MILLRACE_ERROR_STOPPED,
             Error::ConditionFailed { .. } => MILLRACE_ERROR_CONDITION_FAILED,
+            Error::ClaimNotHeld => MILLRACE_ERROR_CLAIM_NOT_HELD,
             _ => MILLRACE_ERROR_OTHER,
         }
     }

@@ -41,6 +41,10 @@ pub enum millrace_event_kind {
     MILLRACE_EVENT_TRANSACTION_ABORTED = 11,
     /// The producer is fenced or not authorized, and cannot be used again.
     MILLRACE_EVENT_PRODUCER_FAILED = 12,
+    /// This client holds the claim of the one partition; see millrace_claimed_offset.
+    MILLRACE_EVENT_CLAIMED = 13,
+    /// The claim of the one partition has passed to another writer, or cannot be obtained; see `error`.
+    MILLRACE_EVENT_CLAIM_LOST = 14,
 }
 
 /// Something that happened during a poll.
@@ -108,6 +112,10 @@ impl EventSlot {
             }
             Event::ProducerFailed { error, .. } => {
                 (MILLRACE_EVENT_PRODUCER_FAILED, vec![], Some(error))
+            }
+            Event::Claimed { partition, .. } => (MILLRACE_EVENT_CLAIMED, vec![partition], None),
+            Event::ClaimLost { partition, error, .. } => {
+                (MILLRACE_EVENT_CLAIM_LOST, vec![partition], Some(error))
             }
             _ => return None,
         };

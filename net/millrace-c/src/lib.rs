@@ -14,6 +14,7 @@
 #![warn(missing_docs, clippy::undocumented_unsafe_blocks)]
 
 mod boundary;
+mod claim;
 mod client;
 mod consumer;
 mod error;
@@ -26,6 +27,7 @@ mod topics;
 mod transaction;
 
 pub use boundary::{Out, Text};
+pub use claim::*;
 pub use client::*;
 pub use consumer::*;
 pub use error::{millrace_error, millrace_error_class, millrace_last_error, millrace_status};

@@ -203,7 +203,8 @@ pub extern "C" fn millrace_warm_up(client: Handle, topic: millrace_topic) -> mil
     act(client, |state| Ok(state.client.producer().warm_up(state.topics.get(topic)?)?))
 }
 
-/// Accepts records again for a partition that has stopped, by the option stop_on_failure.
+/// Accepts records again for a partition that has stopped, by the option stop_on_failure, or whose claim
+/// has ended. The records are then unconditional.
 #[unsafe(no_mangle)]
 pub extern "C" fn millrace_resume_sending(
     client: Handle,

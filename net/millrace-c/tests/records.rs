@@ -185,3 +185,40 @@ fn a_writer_that_expects_the_wrong_offset_learns_the_end() {
     let unsupported = string(write_at(caller.open(c"plain"), 0).unwrap().message);
     assert!(unsupported.contains("millrace.conditional.append"), "{unsupported}");
 }
+
+#[test]
+fn a_claim_fences_its_predecessor_and_passes_to_a_standby() {
+    let cluster = cluster();
+    let [first, second] = [(); 2].map(|()| Caller::of(&cluster, &[]));
+    let [of_first, of_second] = [&first, &second].map(|caller| caller.open(c"_schemas"));
+    let claimed =
+        |caller: &Caller, topic| get(|out| millrace_claimed_offset(caller.handle(), topic, 0, out));
+    let write = |caller: &Caller, topic| {
+        let key = c"k".as_ptr().cast();
+        ok(unsafe { millrace_send(caller.handle(), topic, 0, key, 1, null(), 0, 0) });
+        unsafe { caller.take(millrace_next_delivery).error.as_ref() }.map(|error| error.status)
+    };
+
+    fails(millrace_claim(first.handle(), of_first, 0, -1), MILLRACE_ERROR_INVALID, "timeout");
+    ok(millrace_wait_for_claim(first.handle(), of_first, 0, 3_600_000));
+    assert_eq!(claimed(&first, of_first), None);
+    first.event(MILLRACE_EVENT_CLAIMED);
+    assert_eq!((claimed(&first, of_first), write(&first, of_first)), (Some(0), None));
+
+    ok(millrace_claim(second.handle(), of_second, 0, 3_600_000));
+    second.event(MILLRACE_EVENT_CLAIMED);
+    assert_eq!(claimed(&second, of_second), Some(1));
+    assert_eq!(write(&first, of_first), Some(MILLRACE_ERROR_CLAIM_NOT_HELD));
+    first.event(MILLRACE_EVENT_CLAIM_LOST);
+
+    ok(millrace_wait_for_claim(first.handle(), of_first, 0, 3_600_000));
+    assert_eq!(write(&second, of_second), None);
+    ok(millrace_release_claim(second.handle(), of_second, 0));
+    ok(millrace_flush(second.handle(), TIMEOUT_MS));
+    first.event(MILLRACE_EVENT_CLAIMED);
+    assert_eq!((claimed(&first, of_first), claimed(&second, of_second)), (Some(2), None));
+
+    ok(millrace_claim(first.handle(), first.open(c"plain"), 0, 200));
+    let reason = string(unsafe { &*first.event(MILLRACE_EVENT_CLAIM_LOST).error }.message);
+    assert!(reason.contains("millrace.conditional.append"), "{reason}");
+}

@@ -23,7 +23,7 @@ import millrace.Partition;
 import millrace.Waker;
 import millrace.WritableBytes;
 
-/** Tests the Maven artifact on the empty topics `input`, which allows conditional appends, and `output`. */
+/** Tests the Maven artifact on the empty topics `input` and `output`, which allow conditional appends. */
 public final class User {
     private static final int TIMEOUT_MS = 60_000;
     private static final byte[] KEY = {1, 2};
@@ -37,6 +37,9 @@ public final class User {
             writeAndRead(client, client.openTopic("input", TIMEOUT_MS));
             allocateNothing(client, client.addTopic("input"));
             shareBetweenThreads(client, client.addTopic("input"));
+        }
+        try (Client first = new Client(options); Client second = new Client(options)) {
+            passClaim(first, second);
         }
         options.putAll(Map.of("transactional_id", "java", "standby", "true"));
         try (Client client = new Client(options)) {
@@ -147,6 +150,21 @@ public final class User {
                 throw new AssertionError(failure);
             }
         }
+    }
+
+    private static void passClaim(Client first, Client second) {
+        int topic = first.openTopic("output", TIMEOUT_MS);
+        int ofSecond = second.openTopic("output", TIMEOUT_MS);
+        first.waitForClaim(topic, 0, TIMEOUT_MS);
+        expect(first.claimedOffset(topic, 0), -1L);
+        expect(event(first, Millrace.EVENT_CLAIMED).partitions(), List.of(new Partition(topic, 0)));
+
+        second.claim(ofSecond, 0, TIMEOUT_MS);
+        event(second, Millrace.EVENT_CLAIMED);
+        expect(second.claimedOffset(ofSecond, 0), 0L);
+        expect(event(first, Millrace.EVENT_CLAIM_LOST).error().status(), Millrace.ERROR_CLAIM_NOT_HELD);
+        second.releaseClaim(ofSecond, 0);
+        second.flush(TIMEOUT_MS);
     }
 
     private static void takeOver(Client client, int input, int output) {

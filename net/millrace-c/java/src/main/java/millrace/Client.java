@@ -212,6 +212,32 @@ public final class Client implements AutoCloseable {
         }
     }
 
+    public void waitForClaim(int topic, int partition, int timeoutMs) {
+        try (Handle it = enter()) {
+            call(Native.WAIT_FOR_CLAIM, it.address(), topic, partition, timeoutMs);
+        }
+    }
+
+    public void claim(int topic, int partition, int timeoutMs) {
+        try (Handle it = enter()) {
+            call(Native.CLAIM, it.address(), topic, partition, timeoutMs);
+        }
+    }
+
+    /** Returns -1 unless this client holds the claim. */
+    public long claimedOffset(int topic, int partition) {
+        try (Handle it = enter()) {
+            call(Native.CLAIMED_OFFSET, it.address(), topic, partition, out);
+            return Native.longAt(out);
+        }
+    }
+
+    public void releaseClaim(int topic, int partition) {
+        try (Handle it = enter()) {
+            call(Native.RELEASE_CLAIM, it.address(), topic, partition);
+        }
+    }
+
     /** Returns null if there is none. */
     public ConsumerRecord nextRecord() {
         try (Handle it = enter()) {

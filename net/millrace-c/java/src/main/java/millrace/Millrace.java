@@ -30,6 +30,7 @@ public final class Millrace {
     public static final int ERROR_INTERNAL = -18;
     public static final int ERROR_OTHER = -19;
     public static final int ERROR_CONDITION_FAILED = -20;
+    public static final int ERROR_CLAIM_NOT_HELD = -21;
 
     public static final int REPEAT = 1;
     public static final int HOPELESS = 2;
@@ -47,6 +48,8 @@ public final class Millrace {
     public static final int EVENT_TRANSACTION_COMMITTED = 10;
     public static final int EVENT_TRANSACTION_ABORTED = 11;
     public static final int EVENT_PRODUCER_FAILED = 12;
+    public static final int EVENT_CLAIMED = 13;
+    public static final int EVENT_CLAIM_LOST = 14;
 
     public static final int WRITTEN = 1;
     public static final int NOT_WRITTEN = 2;

@@ -74,6 +74,10 @@ final class Native {
     static final MethodHandle WARM_UP = bind("warm_up", "li:i");
     static final MethodHandle RESUME_SENDING = bind("resume_sending", "lii:i");
     static final MethodHandle EXPECT_OFFSET = bind("expect_offset", "liil:i");
+    static final MethodHandle WAIT_FOR_CLAIM = bind("wait_for_claim", "liii:i");
+    static final MethodHandle CLAIM = bind("claim", "liii:i");
+    static final MethodHandle CLAIMED_OFFSET = bind("claimed_offset", "liil:i");
+    static final MethodHandle RELEASE_CLAIM = bind("release_claim", "lii:i");
     static final MethodHandle TRANSACT_NEXT = bind("transact_next", "ll:i");
     static final MethodHandle TRANSACT_COMMIT = bind("transact_commit", "l:i");
     static final MethodHandle BEGIN_TRANSACTION = bind("begin_transaction", "l:i");
