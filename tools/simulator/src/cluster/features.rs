@@ -105,6 +105,8 @@ pub enum Feature {
     Classes,
     /// Producers, consumers and, with `transactions`, processors that use `millrace-client`
     PollingClient,
+    /// Writers race for the claim of one partition, and freeze, release it or die
+    Claims,
     /// Check: partitions with a healthy majority accept writes during faults
     Progress,
     /// Check: members of the ISR have the acknowledged records
@@ -151,6 +153,7 @@ impl Feature {
             Feature::Extents => 30,
             Feature::Tombstones => 25,
             Feature::PollingClient => 30,
+            Feature::Claims => 25,
             Feature::SmallVolume => 5,
             Feature::ExtentFaults => 2,
             Feature::Operations => 4,

@@ -5,7 +5,7 @@
 //! end after healing.
 
 use super::client::Client;
-use super::{Cluster, TopicPartition};
+use super::{Cluster, Feature, TopicPartition, polling};
 use crate::shared::topic_name;
 use protocol::ErrorCode;
 use protocol::messages::alter_partition_reassignments_request::{
@@ -25,6 +25,7 @@ pub async fn reassign(cluster: Rc<Cluster>) {
         sleep(Duration::from_millis(cluster.below(3_000))).await;
         let at = match cluster.below(5) {
             0 => (format!("churn{}", cluster.below(4)), 0),
+            1 if cluster.has(Feature::Claims) => (polling::claims::TOPIC.to_owned(), 0),
             _ => cluster.any_partition(),
         };
         let list = (cluster.below(5) > 0).then(|| draw(&cluster));

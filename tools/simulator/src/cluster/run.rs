@@ -138,6 +138,7 @@ async fn live(cluster: Rc<Cluster>) -> Result<(), String> {
     }
     super::share::prepare(&cluster).await?;
     super::registry::prepare(&cluster).await?;
+    super::polling::claims::prepare(&cluster).await?;
     let watch_bucket = || spawn(Class::Latency, super::last_copy::watch_bucket(cluster.clone()));
     let _bucket_monitor = cluster.has(Feature::Tiered).then(watch_bucket);
     let mut clients = start_clients(&cluster);
@@ -247,6 +248,8 @@ fn start_clients(cluster: &Rc<Cluster>) -> Vec<Task<()>> {
 
 #[cfg(test)]
 mod backup_tests;
+#[cfg(test)]
+mod claim_tests;
 #[cfg(test)]
 mod cold_read_tests;
 #[cfg(test)]

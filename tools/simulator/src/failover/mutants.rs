@@ -9,6 +9,8 @@ pub const CAUGHT: &[Mutant] = &[
     Mutant::AbsenceTakenForTheEnd,
     Mutant::BadSectorFailsWholeRead,
     Mutant::FlippedEpochServed,
+    Mutant::ClaimNotReplicated,
+    Mutant::ClaimNotStored,
     Mutant::ConditionIgnoresUncommitted,
     Mutant::ExtentBeforeDriveCheckpoint,
     Mutant::HungDriveKeepsLeaders,

@@ -4,6 +4,7 @@
 //! They never retry or look for a leader themselves, so the checker tests the crate. Their options
 //! are drawn so that timeouts expire and buffers fill. After healing, each must make progress.
 
+pub mod claims;
 mod client;
 mod consumer;
 mod group;

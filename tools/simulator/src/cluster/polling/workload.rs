@@ -1,6 +1,6 @@
 //! Starts the applications, and bounds the time in which they must recover after healing.
 
-use super::{consumer, group, processor, producer};
+use super::{claims, consumer, group, processor, producer};
 use crate::cluster::{Cluster, Feature};
 use runtime::task::{Class, Task, spawn};
 use runtime::time::{sleep, timeout};
@@ -20,13 +20,16 @@ const QUIET_CHECK_INTERVAL: Duration = Duration::from_millis(250);
 
 /// The tasks end once the run is quiet and each application has made progress.
 pub fn start_clients(cluster: &Rc<Cluster>) -> Vec<Task<()>> {
-    if !cluster.has(Feature::PollingClient) {
-        return Vec::new();
+    let mut tasks = Vec::new();
+    if cluster.has(Feature::Claims) {
+        tasks.push(start(cluster, "claimant", claims::run(cluster.clone())));
     }
-    let mut tasks = vec![
-        start(cluster, "consumer", consumer::run(cluster.clone())),
-        start(cluster, "group", group::run(cluster.clone())),
-    ];
+    if !cluster.has(Feature::PollingClient) {
+        return tasks;
+    }
+
+    tasks.push(start(cluster, "consumer", consumer::run(cluster.clone())));
+    tasks.push(start(cluster, "group", group::run(cluster.clone())));
     for _ in 0..PRODUCERS {
         tasks.push(start(cluster, "producer", producer::run(cluster.clone())));
     }

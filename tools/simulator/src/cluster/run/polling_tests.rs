@@ -250,7 +250,7 @@ async fn race_conditional_writers(cluster: Rc<Cluster>) {
     }
 }
 
-fn assert_ends<F: Future<Output = ()> + 'static>(scenario: fn(Rc<Cluster>) -> F) {
+pub(super) fn assert_ends<F: Future<Output = ()> + 'static>(scenario: fn(Rc<Cluster>) -> F) {
     for seed in 1..6 {
         let world = World::with_seed(seed);
         let (cluster, _) = form(&world, Features::default());
