@@ -31,7 +31,7 @@ const SINGLES: [&str; 3] = ["hot-path", "agreement", "polls"];
 
 impl Suite {
     pub fn contains(self, scenario: &Scenario) -> bool {
-        let is_trading = (80..=83).contains(&scenario.number);
+        let is_trading = (80..=84).contains(&scenario.number);
         let has_headline = !scenario.headline.is_empty();
 
         match self {

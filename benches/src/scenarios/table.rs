@@ -27,7 +27,7 @@ use crate::scenarios::storage::{
     compaction, empty_drive, import, remote_reads, remote_segments, uploads, wal_copies,
 };
 use crate::scenarios::trading::{
-    aeron, client_burst, client_latency, echo, elections, silent_leader,
+    aeron, claims, client_burst, client_latency, echo, elections, silent_leader,
 };
 use crate::scenarios::writes::{
     batches_16k, batches_128k, heartbeat, ingest, java_producer, librdkafka_keyed, new_node,
@@ -330,6 +330,9 @@ pub const SCENARIOS: &[Scenario] = &[
         .on_nodes(3)
         .one_round(),
     ours("elections", 83, Own(elections::run), "needless elections under a steady load")
+        .on_nodes(3)
+        .one_round(),
+    ours("claims", 84, Own(claims::run), "a standby takes the claim of a partition over")
         .on_nodes(3)
         .one_round(),
     both("hot-path", 100, Own(hot_path::run), "system calls, allocations and copies per request"),
