@@ -27,6 +27,7 @@ enter_cached_copy() {
     # A word that names no file is a program in PATH.
     if [[ ${!name:-} == */* || -e ${!name:-} ]]; then export "$name=$(realpath -m "${!name}")"; fi
   done
+  [ -z "${DIST_OUT:-}" ] || DIST_OUT=$(realpath -m "$DIST_OUT")
   # Cargo compares this variable's value. It would compare only the times of git's files, which differ between clones.
   export MILLRACE_COMMIT=${MILLRACE_COMMIT:-$(git rev-parse HEAD)}
   export CARGO_TARGET_DIR=$cache/source/target

@@ -38,6 +38,12 @@ install_tools() {
     done
     [ -x /usr/lib/cni/bridge ] || wanted+=(containernetworking-plugins)
   fi
+  if [[ " $* " == *" chaos "* ]]; then
+    command -v ip >/dev/null || wanted+=(iproute2)
+  fi
+  if [[ " $* " == *" bench "* ]]; then
+    [ -e /usr/include/librdkafka/rdkafka.h ] || wanted+=(librdkafka-dev pkg-config)
+  fi
   if [[ " $* " == *" disks "* ]]; then
     command -v mkfs.xfs >/dev/null || wanted+=(xfsprogs)
   fi

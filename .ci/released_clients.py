@@ -28,7 +28,7 @@ def output(*command: str | Path) -> str:
 
 def releases_of(crate: str) -> dict[str, str]:
     """The commit of each release that has the crate."""
-    listed = re.findall(r"pub const COMMITS.*", (REPOSITORY / "tools/xtask/src/releases.rs").read_text())[0]
+    listed = re.findall(r"pub const COMMITS[^=]*=[^;]*", (REPOSITORY / "tools/xtask/src/releases.rs").read_text())[0]
     commits = enumerate(re.findall(r'"(\w+)"', listed), 1)
     return {f"0.{minor}": commit for minor, commit in commits if output("git", "ls-tree", commit, f"net/{crate}")}
 

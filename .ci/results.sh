@@ -18,13 +18,14 @@ set_priority() {
   chrt --idle --pid 0 "$shell" 2>/dev/null || renice -n 19 -p "$shell" >/dev/null
 }
 
-# measure_stage NAME: in a subshell. The stage gets no descriptor of the lock, which a leaked process would then hold.
+# measure_stage STAGE[:PART]: in a subshell. The stage gets no descriptor of the lock, which a leaked process would then hold.
 measure_stage() {
-  local TIMEFORMAT='%R %U %S'
+  local TIMEFORMAT='%R %U %S' stage part
+  IFS=: read -r stage part <<<"$1"
   export GATE_COMPILE_LOG=$results/$1.crates
   : >"$GATE_COMPILE_LOG"
-  set_priority "$1"
-  { time "stage_${1//-/_}" 2>&1 9>&-; } 2>"$results/$1.usage"
+  set_priority "$stage"
+  { time "stage_${stage//-/_}" "$part" 2>&1 9>&-; } 2>"$results/$1.usage"
 }
 
 # stage_times NAME: the columns of TIMES_HEADER. A stage is compiling while at least one of its compilers runs.

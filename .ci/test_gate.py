@@ -45,10 +45,10 @@ class Gate(unittest.TestCase):
         update_copy.git(clone, "add", ".")
         return clone
 
-    def start(self, clone, **variables):
+    def start(self, clone, stage="test", **variables):
         own = {"XDG_CACHE_HOME": str(self.root), "RUSTC_WRAPPER": "", "MILLRACE_COMMIT": "0"}
         pipes = {"stdout": subprocess.PIPE, "stderr": subprocess.STDOUT, "text": True}
-        command = [clone / ".ci/run", "--only", "test"]
+        command = [clone / ".ci/run", "--only", stage]
         gate = subprocess.Popen(command, env=os.environ | own | variables, start_new_session=True, **pipes)
         self.addCleanup(lambda: gate.poll() is None and os.killpg(gate.pid, signal.SIGKILL))
         return gate
@@ -129,6 +129,35 @@ class Gate(unittest.TestCase):
             self.assertIn("waiting for another run", second.stdout.readline())
         self.finish(first, 0)
         self.finish(second, 1, "left: 43")
+
+    def commands_of(self, stage, status=0):
+        """The cargo commands of a stage, in a repository with three releases and five suites of clients."""
+        cargo = 'cargo() { if [ "${3:-}" = --list ]; then seq 5; else echo "ran $*"; [[ $* != *0.2 ]]; fi; }\n'
+        changes = {
+            ".ci/install.sh": PACKAGE[".ci/install.sh"] + cargo + "go() { :; }\ngit() { echo 0000000a; }\n",
+            "tools/xtask/src/releases.rs": "pub const COMMITS: [&str; 3] =\n",
+            "tools/compat/clients/opentelemetry/collector/go.mod": "",
+        }
+        gate = self.start(self.clone(changes), stage)
+        output = gate.communicate(timeout=600)[0]
+        self.assertEqual(gate.returncode, status, output)
+        return re.findall(r"^ran xtask (.*)", output, re.MULTILINE)
+
+    def test_a_part_runs_its_share_of_the_stage(self):
+        self.assertEqual(self.commands_of("test:2of2"), ["test --part 2/2"])
+        self.assertEqual(self.commands_of("compat:1of2"), ["compat --only=1 --only=3 --only=5"])
+        self.assertEqual(self.commands_of("compat:2of2"), ["compat --only=2 --only=4"])
+        self.assertEqual(self.commands_of("upgrade:0.3"), ["upgrade --from 0.3"])
+        self.assertEqual(self.commands_of("simulator-cluster:2of5"), ["sim --fresh 200 --from 10200 --cluster"])
+
+    def test_a_whole_stage_runs_every_part_and_fails_if_one_does(self):
+        self.assertEqual(self.commands_of("compat"), ["compat"])
+        self.assertEqual(self.commands_of("simulator-cluster"), ["sim --fresh 1000 --cluster"])
+        self.assertEqual(self.commands_of("bench", 1), ["bench --against 0.2", "bench --against 0.3"])
+
+    def test_an_unknown_stage_or_part_is_rejected(self):
+        for stage in ("nothing", "", "test:3of2", "test:", "tidy:1of2", "upgrade:0.4"):
+            self.assertEqual(self.commands_of(stage, 2), [])
 
     def test_the_copy_has_exactly_the_files_that_git_does_not_ignore(self):
         update_copy.update(self.clone({"a": "file", "b/c": "folder", "d/e": "removed"}), self.copy)

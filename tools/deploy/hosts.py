@@ -239,6 +239,7 @@ def upgrade(network: Network) -> Iterator[str]:
 
 
 def checks() -> Iterator[str]:
+    # .ci/parts.sh names these parts too.
     parts, network = {"faults": faults, "upgrade": upgrade}, prepare()
     for name in choose_parts("HOSTS_PARTS", list(parts)):
         yield from parts[name](network)

@@ -6,11 +6,11 @@ use anyhow::Result;
 
 #[derive(clap::Args)]
 pub struct Args {
-    /// Also run the slow suites: all clients, clusters, differential tests, fresh seeds, mutants
+    /// Also run the slow suites: all clients, clusters, comparisons with Kafka, seeds, chaos
     #[arg(long)]
     full: bool,
-    /// Only this stage (may be repeated)
-    #[arg(long, value_name = "STAGE")]
+    /// Only this stage, or this part of it (may be repeated)
+    #[arg(long, value_name = "STAGE[:PART]")]
     only: Vec<String>,
     /// List the stages
     #[arg(long)]

@@ -3,8 +3,9 @@
 //! `test` runs the tests and counts the skipped ones; `tidy` checks the repository's
 //! conventions; `generate` writes derived files; `compat`, `chaos`, `sim`, `bench`, `upgrade` and
 //! `fixtures` build their tool in the right profile and run it; `dist` builds the packages, and
-//! `manual` the site; `ci` runs everything that CI runs. Each suite ends with `N passed, N failed`
-//! and a matching exit code. Nothing here is linked into the broker.
+//! `manual` the site; `ci` runs everything that CI runs, and `release` all checks of a release.
+//! Each suite ends with `N passed, N failed` and a matching exit code. Nothing here is linked into
+//! the broker.
 
 // A build tool runs outside shards, so it may use the real file system, clock and processes.
 #![allow(clippy::disallowed_methods, clippy::disallowed_types)]
@@ -19,8 +20,10 @@ mod fuzz;
 mod generate;
 mod host;
 mod manual;
+mod part;
 mod pgo;
 mod proto_doc;
+mod release;
 mod releases;
 mod sim;
 mod step;
@@ -78,6 +81,8 @@ enum Command {
     Manual(manual::Args),
     /// Run the merge gate; with --full also the slow suites
     Ci(ci::Args),
+    /// Run the checks of a release that have not yet passed on this commit, and print all results
+    Release(release::Args),
 }
 
 /// Arguments that are forwarded to another program of the repository.
@@ -105,6 +110,7 @@ fn main() -> ExitCode {
         Command::Library(args) => dist::install_library(&args),
         Command::Manual(args) => manual::run(&args),
         Command::Ci(args) => ci::run(&args),
+        Command::Release(args) => release::run(&args),
     };
     match done {
         Ok(true) => ExitCode::SUCCESS,

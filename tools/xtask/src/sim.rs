@@ -6,12 +6,14 @@
 //! fresh seeds in rounds on every core, until the time or the count is reached; `--minutes` runs
 //! the regression seeds first. Other arguments are forwarded to the simulator unchanged.
 
+use crate::part::Part;
 use crate::tally::Tally;
 use crate::{step, test};
 use anyhow::{Context, Result, bail, ensure};
+use std::path::Path;
 use std::process::Command;
 use std::sync::atomic::Ordering::Relaxed;
-use std::sync::atomic::{AtomicBool, AtomicU64};
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize};
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 #[derive(clap::Args)]
@@ -22,6 +24,9 @@ pub struct Args {
     /// Search at least this many fresh seeds
     #[arg(long, conflicts_with = "minutes")]
     fresh: Option<u64>,
+    /// With --fresh: the first seed (default: from the clock)
+    #[arg(long, requires = "fresh", value_name = "SEED")]
+    from: Option<u64>,
     /// Run the merge gate's seeds: the first single-node and cluster ones
     #[arg(long, conflicts_with_all = ["minutes", "fresh", "mutants"])]
     gate: bool,
@@ -31,6 +36,9 @@ pub struct Args {
     /// Hunt the seeded defects: each must be caught
     #[arg(long)]
     mutants: bool,
+    /// With --mutants: only this share of them, such as 1/5
+    #[arg(long, requires = "mutants", value_name = "N/COUNT")]
+    part: Option<Part>,
     /// Forwarded to the simulator: --seeds N, --seed S, ...
     #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
     args: Vec<String>,
@@ -73,6 +81,9 @@ pub fn run(args: &Args) -> Result<bool> {
     build.args(["build", "--bin", "simulator", "--example", "kafka_partition"]).args(PROFILE);
     step::must(build.args(packages))?;
     let program = step::target_dir().join(FOLDER).join("simulation/simulator");
+    if let Some(part) = args.part {
+        return report(hunt_part(&program, part, &args.args)?);
+    }
     match (args.minutes, args.fresh) {
         (None, None) => {
             let mutants = args.mutants.then_some("--mutants");
@@ -86,7 +97,8 @@ pub fn run(args: &Args) -> Result<bool> {
             report(tally)
         }
         (None, Some(count)) => {
-            report(search(&program, fresh_seed()?, |begun| begun >= count, &args.args)?)
+            let from = args.from.map_or_else(fresh_seed, Ok)?;
+            report(search(&program, from, |begun| begun >= count, &args.args)?)
         }
     }
 }
@@ -105,7 +117,7 @@ fn fresh_seed() -> Result<u64> {
 /// Runs rounds of seeds starting at `from` on every core, until one fails or `over` returns true
 /// for the number of seeds started.
 fn search(
-    program: &std::path::Path,
+    program: &Path,
     from: u64,
     over: impl Fn(u64) -> bool + Sync,
     args: &[String],
@@ -128,15 +140,62 @@ fn search(
         }
         Ok(tally)
     };
+    on_every_core(rounds)
+}
+
+/// Hunts each mutant of the part in a process of its own.
+fn hunt_part(program: &Path, part: Part, args: &[String]) -> Result<Tally> {
+    // A hunt without seeds lists every mutant as a survivor.
+    let listed = step::command(program).args(["--mutants", "--seeds", "0"]).args(args).output()?;
+    let names = part.of(survivors(&String::from_utf8_lossy(&listed.stdout))?);
+    let next = AtomicUsize::new(0);
+    on_every_core(|| {
+        let mut tally = Tally::default();
+        while let Some(name) = names.get(next.fetch_add(1, Relaxed)) {
+            tally.run(step::command(program).args(["--mutants", "--mutant", name]).args(args))?;
+        }
+        Ok(tally)
+    })
+}
+
+/// The sorted names of the mutants that have survived a hunt.
+fn survivors(output: &str) -> Result<Vec<String>> {
+    let lines = output.lines().filter_map(|line| line.split_once(" SURVIVED "));
+    let mut names: Vec<String> = lines.map(|(name, _)| name.trim().to_owned()).collect();
+    names.sort();
+
+    let counted = output.lines().rev().find_map(Tally::of_line).map(|tally| tally.failed);
+    ensure!(counted == Some(names.len() as u64), "cannot list the mutants:\n{output}");
+    Ok(names)
+}
+
+/// Runs `work` once on each core, and adds up the results.
+fn on_every_core(work: impl Fn() -> Result<Tally> + Sync) -> Result<Tally> {
     let cores = std::thread::available_parallelism().map_or(1, usize::from);
     let tallies: Vec<Result<Tally>> = std::thread::scope(|scope| {
-        let workers: Vec<_> = (0..cores).map(|_| scope.spawn(rounds)).collect();
+        let workers: Vec<_> = (0..cores).map(|_| scope.spawn(&work)).collect();
         let ended = workers.into_iter().map(|worker| worker.join());
-        ended.map(|tally| tally.unwrap_or_else(|_| bail!("a round panicked"))).collect()
+        ended.map(|tally| tally.unwrap_or_else(|_| bail!("a worker panicked"))).collect()
     });
     let mut all = Tally::default();
     for tally in tallies {
         all.add(tally?);
     }
     Ok(all)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::survivors;
+
+    #[test]
+    fn the_list_of_mutants_must_agree_with_the_simulators_count() {
+        let lines = "wal-unsynced   SURVIVED 0 seeds: one\nack-early SURVIVED 0 seeds: two\n";
+        let names = survivors(&format!("{lines}0 passed, 2 failed\n")).unwrap();
+        assert_eq!(names, ["ack-early", "wal-unsynced"]);
+
+        for output in [&format!("{lines}0 passed, 3 failed\n"), lines, ""] {
+            assert!(survivors(output).is_err(), "{output}");
+        }
+    }
 }

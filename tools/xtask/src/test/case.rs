@@ -63,6 +63,10 @@ impl Case<'_> {
         self.binary.package == "millrace" && !CPU_HEAVY.iter().any(|it| self.name.starts_with(it))
     }
 
+    pub fn binary_bytes(&self) -> u64 {
+        self.binary.path.metadata().map_or(0, |it| it.len())
+    }
+
     /// Returns the outcome, and the CPU time of the test and its nodes.
     pub fn run(&self) -> (Outcome, Duration) {
         // libtest would lose what it has captured if the process aborts.

@@ -8,9 +8,10 @@ use super::build::Build;
 use super::case::Case;
 use super::queue;
 use super::skips::Skips;
+use crate::part::Part;
 use crate::tally::Tally;
 use crate::{host, sim};
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, ensure};
 use std::cmp::Reverse;
 use std::num::NonZeroUsize;
 
@@ -28,21 +29,32 @@ pub struct Args {
     /// Run the tests in the simulated world instead
     #[arg(long, conflicts_with_all = ["package", "features"])]
     simulated: bool,
+    /// Only this share of the selected tests, such as 1/2
+    #[arg(long, value_name = "N/COUNT", default_value = "1/1")]
+    part: Part,
     /// Arguments for the test binaries, after `--`
     #[arg(last = true)]
     rest: Vec<String>,
 }
 
+/// Which tests of a build run.
+struct Selection<'a> {
+    /// Those of libtest.
+    arguments: &'a [String],
+    part: Part,
+}
+
 pub fn run(args: &Args) -> Result<bool> {
     host::check()?;
+    let selection = Selection { arguments: &args.rest, part: args.part };
     let mut tally = Tally::default();
     if !args.simulated {
-        tally.add(run_build(&Build::real(&args.package, args.features.as_deref()), &args.rest)?);
+        tally.add(run_build(&Build::real(&args.package, args.features.as_deref()), &selection)?);
     }
     let is_wanted = |name: &&str| args.simulated || args.package.iter().any(|it| it == name);
     let simulated: Vec<&str> = sim::SIMULATED.into_iter().filter(is_wanted).collect();
     if !simulated.is_empty() {
-        tally.add(run_build(&Build::simulated(&simulated), &args.rest)?);
+        tally.add(run_build(&Build::simulated(&simulated), &selection)?);
     }
     println!("{tally}");
     Ok(tally.green())
@@ -50,25 +62,26 @@ pub fn run(args: &Args) -> Result<bool> {
 
 /// Runs the tests in the simulated world whose names contain `filter`.
 pub fn run_simulated(filter: &str) -> Result<Tally> {
-    run_build(&Build::simulated(&sim::SIMULATED), &[filter.to_owned()])
+    let selection = Selection { arguments: &[filter.to_owned()], part: Part::WHOLE };
+    run_build(&Build::simulated(&sim::SIMULATED), &selection)
 }
 
-fn run_build(build: &Build, arguments: &[String]) -> Result<Tally> {
+fn run_build(build: &Build, selection: &Selection<'_>) -> Result<Tally> {
+    let Selection { arguments, part } = *selection;
     // Options such as `--nocapture` and `--list` ask for libtest's own way of running and printing.
     if !arguments.iter().all(|argument| is_filter(argument)) {
+        ensure!(part == Part::WHOLE, "with --part, only filters may follow --");
         return Skips::run(build.cargo_test().arg("--").args(arguments));
     }
     let Some(mut artifacts) = build.compile()? else {
         return Ok(Tally { failed: 1, ..Tally::default() });
     };
     let mut tally = Tally::default();
-    if artifacts.has_doc_tests {
+    if artifacts.has_doc_tests && part.is_first() {
         tally.add(Skips::run(build.cargo_test().args(["--doc", "--"]).args(arguments))?);
     }
-    // The largest binaries have the longest tests, and short ones at the end keep all workers busy.
-    artifacts
-        .binaries
-        .sort_by_cached_key(|it| Reverse(it.path.metadata().map_or(0, |it| it.len())));
+    // Every part must see the tests in the same order, whichever binary cargo finishes first.
+    artifacts.binaries.sort_by(|a, b| a.path.cmp(&b.path));
     let mut cases = Vec::new();
     for binary in &artifacts.binaries {
         match binary.list(arguments) {
@@ -79,6 +92,10 @@ fn run_build(build: &Build, arguments: &[String]) -> Result<Tally> {
             }
         }
     }
+
+    let mut cases = part.of(cases);
+    // The largest binaries have the longest tests, and short ones at the end keep all workers busy.
+    cases.sort_by_cached_key(|case| Reverse(case.binary_bytes()));
     tally.add(run_cases(&cases)?);
     Ok(tally)
 }
