@@ -3,8 +3,8 @@
 //! A process for each test also captures the logs of the nodes that the test starts, and confines
 //! a crash to that test.
 
-use super::cpu_time;
 use super::skips::Skips;
+use super::{backends, cpu_time};
 use crate::step;
 use crate::tally::Tally;
 use anyhow::{Context, Result};
@@ -61,6 +61,10 @@ impl Case<'_> {
     /// Whether the test spends most of its time waiting for the timers and disks of real nodes.
     pub fn mostly_waits(&self) -> bool {
         self.binary.package == "millrace" && !CPU_HEAVY.iter().any(|it| self.name.starts_with(it))
+    }
+
+    pub fn may_depend_on_backend(&self) -> bool {
+        backends::may_depend_on_backend(&self.binary.folder, &self.name)
     }
 
     pub fn binary_bytes(&self) -> u64 {

@@ -1,5 +1,6 @@
 //! `cargo xtask test`: builds the test binaries, and runs all their tests from one queue.
 
+mod backends;
 mod build;
 mod case;
 mod cpu_time;

@@ -29,6 +29,9 @@ pub struct Args {
     /// Run the tests in the simulated world instead
     #[arg(long, conflicts_with_all = ["package", "features"])]
     simulated: bool,
+    /// Only the tests that may depend on the I/O backend or the executor
+    #[arg(long, conflicts_with = "simulated")]
+    backend_dependent: bool,
     /// Only this share of the selected tests, such as 1/2
     #[arg(long, value_name = "N/COUNT", default_value = "1/1")]
     part: Part,
@@ -42,18 +45,24 @@ struct Selection<'a> {
     /// Those of libtest.
     arguments: &'a [String],
     part: Part,
+    is_backend_dependent: bool,
 }
 
 pub fn run(args: &Args) -> Result<bool> {
     host::check()?;
-    let selection = Selection { arguments: &args.rest, part: args.part };
+    let selection = Selection {
+        arguments: &args.rest,
+        part: args.part,
+        is_backend_dependent: args.backend_dependent,
+    };
     let mut tally = Tally::default();
     if !args.simulated {
         tally.add(run_build(&Build::real(&args.package, args.features.as_deref()), &selection)?);
     }
     let is_wanted = |name: &&str| args.simulated || args.package.iter().any(|it| it == name);
     let simulated: Vec<&str> = sim::SIMULATED.into_iter().filter(is_wanted).collect();
-    if !simulated.is_empty() {
+    // The simulated world replaces the backend.
+    if !simulated.is_empty() && !args.backend_dependent {
         tally.add(run_build(&Build::simulated(&simulated), &selection)?);
     }
     println!("{tally}");
@@ -62,15 +71,20 @@ pub fn run(args: &Args) -> Result<bool> {
 
 /// Runs the tests in the simulated world whose names contain `filter`.
 pub fn run_simulated(filter: &str) -> Result<Tally> {
-    let selection = Selection { arguments: &[filter.to_owned()], part: Part::WHOLE };
+    let selection = Selection {
+        arguments: &[filter.to_owned()],
+        part: Part::WHOLE,
+        is_backend_dependent: false,
+    };
     run_build(&Build::simulated(&sim::SIMULATED), &selection)
 }
 
 fn run_build(build: &Build, selection: &Selection<'_>) -> Result<Tally> {
-    let Selection { arguments, part } = *selection;
+    let Selection { arguments, part, is_backend_dependent } = *selection;
     // Options such as `--nocapture` and `--list` ask for libtest's own way of running and printing.
     if !arguments.iter().all(|argument| is_filter(argument)) {
-        ensure!(part == Part::WHOLE, "with --part, only filters may follow --");
+        let is_whole = part == Part::WHOLE && !is_backend_dependent;
+        ensure!(is_whole, "with --part or --backend-dependent, only filters may follow --");
         return Skips::run(build.cargo_test().arg("--").args(arguments));
     }
     let Some(mut artifacts) = build.compile()? else {
@@ -93,6 +107,9 @@ fn run_build(build: &Build, selection: &Selection<'_>) -> Result<Tally> {
         }
     }
 
+    if is_backend_dependent {
+        cases.retain(Case::may_depend_on_backend);
+    }
     let mut cases = part.of(cases);
     // The largest binaries have the longest tests, and short ones at the end keep all workers busy.
     cases.sort_by_cached_key(|case| Reverse(case.binary_bytes()));
