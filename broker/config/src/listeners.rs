@@ -307,14 +307,19 @@ mod tests {
 
     #[test]
     fn an_advertised_listener_must_exist_and_be_reachable() {
-        for text in [
-            "advertised.listeners=OTHER://localhost:9092",
-            "advertised.listeners=PLAINTEXT://0.0.0.0:9092",
-            "advertised.listeners=PLAINTEXT://[0:0:0:0:0:0:0:0]:9092",
-            "listeners=PLAINTEXT://:1,PLAINTEXT://:2",
-            "listeners=CONTROLLER://:1\ncontroller.listener.names=CONTROLLER",
+        let wildcard = "clients cannot connect to a wildcard address";
+        for (text, reason) in [
+            ("advertised.listeners=OTHER://localhost:9092", "listeners has no OTHER"),
+            ("advertised.listeners=PLAINTEXT://0.0.0.0:9092", wildcard),
+            ("advertised.listeners=PLAINTEXT://[0:0:0:0:0:0:0:0]:9092", wildcard),
+            ("listeners=PLAINTEXT://:1,PLAINTEXT://:2", "must have a different name"),
+            (
+                "listeners=CONTROLLER://:1\ncontroller.listener.names=CONTROLLER",
+                "no listener is left for clients",
+            ),
         ] {
-            assert!(listeners(text).is_err(), "{text}");
+            let error = listeners(text).unwrap_err().to_string();
+            assert!(error.contains(reason), "{text}: {error}");
         }
     }
 }

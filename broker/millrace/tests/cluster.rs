@@ -172,7 +172,7 @@ fn no_shard_has_more_than_one_connection_to_a_node_whose_shards_host_the_same_gr
 }
 
 #[test]
-fn a_cluster_that_lost_power_as_a_whole_has_everything_it_acknowledged() {
+fn a_cluster_that_was_killed_as_a_whole_has_everything_it_acknowledged() {
     let mut cluster = Cluster::start();
     cluster.create("t", 2);
     let mut again = BTreeSet::new();

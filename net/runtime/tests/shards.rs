@@ -83,17 +83,15 @@ fn a_busy_shard_receives_messages() {
 
 #[test]
 fn every_shard_accepts_on_the_shared_port() {
-    let port = Arc::new(Mutex::new(None));
-    let accepted = Arc::new(AtomicU64::new(0));
-    let total = Arc::clone(&accepted);
+    let accepted = Arc::new([AtomicU64::new(0), AtomicU64::new(0)]);
+    let by_shard = Arc::clone(&accepted);
     shards::run(options(2), move |cx: Context<std::net::SocketAddr>| {
-        let (port, accepted) = (Arc::clone(&port), Arc::clone(&accepted));
+        let accepted = Arc::clone(&accepted);
         async move {
             let listener = if cx.id == ShardId(0) {
                 let any = "127.0.0.1:0".parse().unwrap();
                 let listener = runtime::net::TcpListener::bind(any, 1024).unwrap();
                 let addr = listener.local_addr().unwrap();
-                *port.lock().unwrap() = Some(addr);
                 cx.mailbox.send(ShardId(1), addr);
                 listener
             } else {
@@ -102,10 +100,12 @@ fn every_shard_accepts_on_the_shared_port() {
                 cx.mailbox.send(ShardId(0), addr);
                 listener
             };
+            let shard = cx.id.index();
             let accepting = spawn(Class::Latency, async move {
                 loop {
-                    let _ = listener.accept().await.unwrap();
-                    accepted.fetch_add(1, Ordering::SeqCst);
+                    // Closed after it is counted, because the client waits for that.
+                    let _connection = listener.accept().await.unwrap();
+                    accepted[shard].fetch_add(1, Ordering::SeqCst);
                 }
             });
             if cx.id == ShardId(0) {
@@ -123,7 +123,11 @@ fn every_shard_accepts_on_the_shared_port() {
         }
     })
     .unwrap();
-    assert_eq!(total.load(Ordering::SeqCst), 64);
+
+    // The kernel hashes each client's port, so one shard gets all 64 with a probability of 2^-63.
+    let counts = by_shard.each_ref().map(|count| count.load(Ordering::SeqCst));
+    assert!(counts.iter().all(|count| *count > 0), "{counts:?}");
+    assert_eq!(counts.iter().sum::<u64>(), 64);
 }
 
 #[test]
