@@ -30,8 +30,6 @@ mod gate_seeds;
 #[cfg(simulation)]
 mod incarnation;
 #[cfg(simulation)]
-mod kept;
-#[cfg(simulation)]
 mod log;
 #[cfg(simulation)]
 mod mutants;

@@ -2,7 +2,7 @@
 
 use crate::cluster::{Feature, Features};
 use crate::shared::Verdict;
-use crate::{cluster, kept, log, mutants, scale};
+use crate::{cluster, log, mutants, scale};
 use clap::Parser;
 use std::collections::BTreeMap;
 use std::ffi::OsString;
@@ -28,7 +28,7 @@ struct Args {
     #[arg(long)]
     meta: bool,
     /// Three to seven nodes instead of one
-    #[arg(long)]
+    #[arg(long, alias = "kept")]
     cluster: bool,
     /// Use exactly these cluster features instead of drawing them from the seed; no value: none
     #[arg(long, requires = "cluster", value_delimiter = ',', num_args = 0..)]
@@ -39,9 +39,6 @@ struct Args {
     /// Print the nodes' logs with this filter: debug, raft_group=trace, ...
     #[arg(long)]
     log: Option<String>,
-    /// Run the regression seeds
-    #[arg(long)]
-    kept: bool,
     /// Run with this seeded defect; with --mutants, hunt only this one
     #[arg(long)]
     mutant: Option<String>,
@@ -50,7 +47,7 @@ struct Args {
     #[arg(long)]
     mutants: bool,
     /// Count the groups, connections, messages and memory of one large cluster, and of a failover
-    #[arg(long, conflicts_with_all = ["cluster", "kept", "mutants", "seeds", "meta"])]
+    #[arg(long, conflicts_with_all = ["cluster", "mutants", "seeds", "meta"])]
     scale: bool,
     #[command(flatten)]
     size: scale::Size,
@@ -87,9 +84,6 @@ pub fn main(command_line: impl Iterator<Item = OsString>) -> ExitCode {
     if args.scale {
         return scale::run(args.seed.unwrap_or(args.first), args.size);
     }
-    if args.kept {
-        return run_regression_seeds();
-    }
     if let Some(name) = &args.mutant {
         let Some(mutant) = runtime::Mutant::ALL.iter().find(|mutant| mutant.name() == name) else {
             println!("there is no mutant {name}");
@@ -115,21 +109,6 @@ pub fn main(command_line: impl Iterator<Item = OsString>) -> ExitCode {
     }
     summary.print(count);
     if summary.failed == 0 { ExitCode::SUCCESS } else { ExitCode::FAILURE }
-}
-
-fn run_regression_seeds() -> ExitCode {
-    let mut summary = Summary { cluster: true, ..Summary::default() };
-    for kept in kept::ALL {
-        let failed = summary.failed;
-        summary.features = Some(kept.features());
-        summary.add(kept.seed, &kept.run());
-        if summary.failed > failed {
-            println!("  regression seed for: {}", kept.found);
-        }
-    }
-    let Summary { passed, failed, .. } = summary;
-    println!("{passed} passed, {failed} failed");
-    if failed == 0 { ExitCode::SUCCESS } else { ExitCode::FAILURE }
 }
 
 /// A panic counts as catching the mutant, and its message appears in the result table.

@@ -3,8 +3,8 @@
 //! The simulator is the same code built with `--cfg simulation` in a separate target directory,
 //! optimised but with assertions. Seeded defects (`--cfg mutants`) are compiled in but inactive, so
 //! `--mutants`, which hunts them all, needs no separate build. `--minutes` and `--fresh` search
-//! fresh seeds in rounds on every core, until the time or the count is reached; `--minutes` runs
-//! the regression seeds first. Other arguments are forwarded to the simulator unchanged.
+//! fresh seeds in rounds on every core, until the time or the count is reached. Other arguments
+//! are forwarded to the simulator unchanged.
 
 use crate::part::Part;
 use crate::tally::Tally;
@@ -90,11 +90,8 @@ pub fn run(args: &Args) -> Result<bool> {
             step::succeeds(step::command(&program).args(mutants).args(&args.args))
         }
         (Some(minutes), _) => {
-            let mut tally = Tally::default();
-            tally.run(step::command(&program).arg("--kept"))?;
             let end = Instant::now() + Duration::from_secs_f64(minutes * 60.0);
-            tally.add(search(&program, fresh_seed()?, |_| Instant::now() >= end, &args.args)?);
-            report(tally)
+            report(search(&program, fresh_seed()?, |_| Instant::now() >= end, &args.args)?)
         }
         (None, Some(count)) => {
             let from = args.from.map_or_else(fresh_seed, Ok)?;
