@@ -23,7 +23,7 @@ enter_cached_copy() {
   python3 -B .ci/update_copy.py "$PWD" "$cache/source" || exit 2
   echo "running in $cache/source, a copy of $PWD"
 
-  for name in MILLRACE_BIN MILLRACE_OLD_BIN WEED DIFF_TOOL KAFKA_TOOL XDG_CACHE_HOME; do
+  for name in MILLRACE_BIN MILLRACE_OLD_BIN WEED XDG_CACHE_HOME; do
     # A word that names no file is a program in PATH.
     if [[ ${!name:-} == */* || -e ${!name:-} ]]; then export "$name=$(realpath -m "${!name}")"; fi
   done

@@ -155,6 +155,9 @@ class Gate(unittest.TestCase):
         self.assertEqual(self.commands_of("simulator-cluster"), ["sim --fresh 1000 --cluster"])
         self.assertEqual(self.commands_of("bench", 1), ["bench --against 0.2", "bench --against 0.3"])
 
+    def test_differential_is_another_name_of_answers(self):
+        self.assertEqual(self.commands_of("differential"), ["compat --differential"])
+
     def test_an_unknown_stage_or_part_is_rejected(self):
         for stage in ("nothing", "", "test:3of2", "test:", "tidy:1of2", "upgrade:0.4"):
             self.assertEqual(self.commands_of(stage, 2), [])

@@ -5,7 +5,7 @@ use clap::{Parser, ValueEnum};
 #[derive(Parser)]
 #[command(name = "cargo xtask compat", about = "Real clients against a fresh node")]
 pub struct Args {
-    /// Only suites whose name contains this (may be repeated); with --differential, APIs
+    /// Only suites whose name contains this (may be repeated); with --differential, APIs and scripts
     #[arg(long)]
     pub only: Vec<String>,
     /// The broker to test; a fresh one is started for every suite

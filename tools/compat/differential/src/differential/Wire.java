@@ -11,8 +11,8 @@ import org.apache.kafka.common.message.ApiMessageType;
 
 /** One connection to one broker. A closed connection or a timeout also counts as an outcome. */
 final class Wire implements AutoCloseable {
-    private static final int TIMEOUT_MS = 15_000;
-    private static final byte[] CLIENT_ID = "differential".getBytes();
+    static final int TIMEOUT_MS = 15_000;
+    static final Response CLOSED = new Response(null, "closes the connection");
 
     private final String host;
     private final int port;
@@ -29,39 +29,47 @@ final class Wire implements AutoCloseable {
     record Response(ByteBuffer body, String otherwise) { }
 
     Response exchange(ApiMessageType api, short version, byte[] body) throws IOException {
+        int id = send(Frame.of(api, version, body));
+        return receive(id, api.responseHeaderVersion(version), TIMEOUT_MS);
+    }
+
+    /** Returns the correlation id. If the broker has closed the connection, the next read says so. */
+    int send(Frame frame) throws IOException {
         if (socket == null) {
             socket = new Socket(host, port);
             socket.setTcpNoDelay(true);
-            socket.setSoTimeout(TIMEOUT_MS);
         }
-        int headerVersion = api.requestHeaderVersion(version);
-        int tags = headerVersion >= 2 ? 1 : 0;
-        ByteBuffer frame = ByteBuffer.allocate(4 + 10 + CLIENT_ID.length + tags + body.length);
-        frame.putInt(frame.capacity() - 4).putShort(api.apiKey()).putShort(version).putInt(++correlationId);
-        frame.putShort((short) CLIENT_ID.length).put(CLIENT_ID);
-        if (tags > 0) {
-            frame.put((byte) 0);
-        }
-        frame.put(body);
         try {
-            socket.getOutputStream().write(frame.array());
+            socket.getOutputStream().write(frame.bytes(++correlationId));
+        } catch (SocketException closed) {
+            close();
+        }
+        return correlationId;
+    }
+
+    Response receive(int id, short headerVersion, int timeoutMs) throws IOException {
+        if (socket == null) {
+            return CLOSED;
+        }
+        try {
+            socket.setSoTimeout(timeoutMs);
             DataInputStream input = new DataInputStream(socket.getInputStream());
             byte[] response = new byte[input.readInt()];
             input.readFully(response);
             ByteBuffer bytes = ByteBuffer.wrap(response);
-            if (bytes.getInt() != correlationId) {
+            if (bytes.getInt() != id) {
                 throw new IOException("correlation id mismatch");
             }
-            if (api.responseHeaderVersion(version) >= 1) {
+            if (headerVersion >= 1) {
                 bytes.get();
             }
             return new Response(bytes, null);
         } catch (EOFException | SocketException closed) {
             close();
-            return new Response(null, "closes the connection");
+            return CLOSED;
         } catch (SocketTimeoutException silent) {
             close();
-            return new Response(null, "no response within " + TIMEOUT_MS / 1000 + " s");
+            return new Response(null, "no response within " + timeoutMs + " ms");
         }
     }
 
