@@ -61,6 +61,10 @@ def compile_tests(crate: str, commit: str, options: list[str], work: Path) -> Pa
     main = work / "tests/main.rs"
     # That module compares generated files, which is no behaviour. The stage `c-abi` checks released headers.
     main.write_text(main.read_text().replace("mod header;", ""))
+    # Up to 0.5, the mock broker advertises version 13 of Produce, but its responses lack that version's topic ids.
+    for mock in work.glob("tests/mock/brokers.rs"):
+        response = "TopicProduceResponse::default()"
+        mock.write_text(mock.read_text().replace(response, f"{response}.with_topic_id(topic.topic_id)"))
     output("rustc", "--edition=2024", "--test", "--cap-lints=allow", main, "-o", work / "integration", *options)
     return work / "integration"
 
