@@ -4,8 +4,8 @@
 //!
 //! A claim fences other writers from the moment that it is proposed, and is reported only once it
 //! and all earlier batches are committed. It changes one version at a time, and only for a request
-//! that names the current version. A claim does not expire: it ends when another writer arrives
-//! and finds its holder silent or disconnected (`holders.rs`).
+//! that names the current version. A silent holder keeps its claim until another writer arrives. A
+//! disconnected one keeps it at most for `RECONNECT_GRACE` (`holders.rs`).
 
 use std::cell::RefCell;
 use std::rc::Rc;
