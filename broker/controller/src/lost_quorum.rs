@@ -6,7 +6,7 @@
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
-use metadata::{Image, METADATA_GROUP, MetadataRecord, NodeId};
+use metadata::{Image, METADATA_GROUP, MetadataRecord, NodeId, Ownership, RemoteRecord};
 use serde::{Deserialize, Serialize};
 
 use crate::intent_record;
@@ -102,7 +102,18 @@ pub fn takeover(image: &Image, lost: &BTreeSet<NodeId>, voter: NodeId) -> Vec<Me
     }
     let next = image.next_producer_id.saturating_add_unsigned(skipped(lost));
     records.push(MetadataRecord::ProducerIds { next });
+    if let Some(ownership) = image.remote_ownership.as_ref().filter(|_| !lost.is_empty()) {
+        let ownership = Ownership { replaces: vec![ownership.claim], ..ownership.clone() };
+        records.push(MetadataRecord::Remote(RemoteRecord::Ownership(ownership)));
+    }
     records
+}
+
+/// Whether the quorum was rebuilt since this claim to the object store, so that the lost nodes may
+/// have made later ones. [`takeover`] records that as a claim that replaces itself, which every
+/// format version can store. The next claim ends it.
+pub fn may_have_lost_claims(ownership: &Ownership) -> bool {
+    ownership.replaces == [ownership.claim]
 }
 
 /// The metadata with which a quorum of formerly `voter_count` voters continues.
@@ -161,6 +172,18 @@ mod tests {
         let reached = MetadataSurvey { reached: vec![NodeId(1)], ..led };
         assert_eq!(decide(Some(reached.clone())), Err(RecoveryError::Alive { node: 1 }));
         assert_eq!(decide(Some(MetadataSurvey { given_up: vec![NodeId(1)], ..reached })), Ok(3));
+    }
+
+    #[test]
+    fn the_first_claim_to_the_store_after_a_rebuild_may_replace_lost_ones() {
+        let mut before = image();
+        let ownership = Ownership::after(None, Vec::new(), 1);
+        assert!(!may_have_lost_claims(&ownership));
+        before.remote_ownership = Some(ownership);
+
+        let after = rebuilt(&before, &nodes(&[1, 2]), NodeId(3), 3).remote_ownership.unwrap();
+        assert!(may_have_lost_claims(&after));
+        assert!(!may_have_lost_claims(&Ownership::after(Some(&after), vec![after.claim], 2)));
     }
 
     #[test]

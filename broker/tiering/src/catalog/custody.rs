@@ -12,12 +12,16 @@
 //! An original that is too late counters the clone's claim with one of the same generation, which
 //! stops both. Deletions wait much longer than uploads, so that the clone has done no harm by then.
 //! If the store rejects writes, no original can respond, and only an operator ends a probation.
+//!
+//! A rebuilt metadata quorum may lack the last claims of its lost nodes. Its steward replaces those
+//! after a probation of its own, because a copy of one node can be recovered beside the original.
 
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
+use cluster::lost_quorum::may_have_lost_claims;
 use cluster::{Change, MetadataWriter};
 use context::{ShardContext, Sharded};
 use futures_util::future::LocalBoxFuture;
@@ -57,12 +61,32 @@ enum Admission {
     Admitted,
 }
 
+/// The probation of a steward after a rebuild of the metadata quorum.
+#[derive(Clone, Copy)]
+struct Succession {
+    /// The last claim that the rebuilt metadata has.
+    own: Claim,
+    /// The directory's newest claim when the probation began.
+    lost: Claim,
+    since: Instant,
+}
+
 /// One listing of the claims, with the metadata after it.
 struct View {
     began: Instant,
     names: Vec<String>,
     ownership: Option<Ownership>,
     standing: Standing,
+}
+
+impl View {
+    /// Whether the newest claim may be that of a node which a recovery has given up. Several claims
+    /// of one generation are those of rival histories.
+    fn may_show_lost_claim(&self) -> bool {
+        self.standing == Standing::Superseded
+            && self.ownership.as_ref().is_some_and(may_have_lost_claims)
+            && Claim::newest(&self.names).len() == 1
+    }
 }
 
 pub(crate) struct Custody {
@@ -83,6 +107,7 @@ pub(crate) struct Custody {
     announcements: RefCell<Vec<String>>,
     /// The identity object was missing since then.
     was_lost: Cell<bool>,
+    succession: Cell<Option<Succession>>,
 }
 
 impl Custody {
@@ -107,6 +132,7 @@ impl Custody {
             renewed: Cell::default(),
             announcements: RefCell::default(),
             was_lost: Cell::default(),
+            succession: Cell::default(),
         }
     }
 
@@ -126,6 +152,10 @@ impl Custody {
         interval.clamp(CHECK_INTERVAL_MIN, CHECK_INTERVAL_MAX)
     }
 
+    fn probation(&self) -> Duration {
+        2 * self.check_interval() + RENEWAL_TIME
+    }
+
     fn image(&self) -> Arc<Image> {
         self.writer.latest()
     }
@@ -136,6 +166,10 @@ impl Custody {
 
     async fn check(&self, bucket: &Bucket) -> Result<(), CustodyError> {
         let _lock = self.one_at_a_time.acquire(1).await;
+        let is_recovered = self.image().remote_ownership.as_ref().is_some_and(may_have_lost_claims);
+        if is_recovered && self.steward.is_here() {
+            self.replace_lost_claim(bucket).await?;
+        }
         let view = self.view_as_owner(bucket).await?;
         if self.may_be_backup(bucket, &view).await? {
             self.take_over_unless_older(bucket).await?;
@@ -157,14 +191,12 @@ impl Custody {
     async fn advance(&self, bucket: &Bucket, view: View) -> Result<(), CustodyError> {
         // Before the first claim, no original would respond.
         let may_be_clone = view.ownership.is_some() && !Mutant::StartNotAnnounced.is_on();
-        let probation = 2 * self.check_interval() + RENEWAL_TIME;
         match self.admission.get() {
             Admission::Starting if may_be_clone => {
-                bucket.add_owner(&format!("{STARTING}{:016x}", runtime::random::u64())).await?;
-                self.admission.set(Admission::Announced(Instant::now()));
+                self.admission.set(Admission::Announced(announce(bucket).await?));
                 return Ok(());
             }
-            Admission::Announced(at) if view.began < at + probation => return Ok(()),
+            Admission::Announced(at) if view.began < at + self.probation() => return Ok(()),
             Admission::Starting | Admission::Announced(_) | Admission::Admitted => {}
         }
         if self.steward.is_here() && self.has_claims() && self.is_renewal_due(&view) {
@@ -173,6 +205,35 @@ impl Custody {
         let interval = self.shard.node.config.remote.task_interval;
         let delay = interval.saturating_mul(DELETION_DELAY_INTERVALS).min(DELETION_DELAY_MAX);
         self.admit(if may_be_clone { delay } else { Duration::ZERO });
+        Ok(())
+    }
+
+    /// Takes the next step towards the directory after a rebuild of the metadata quorum. That is no
+    /// takeover: the lost nodes were of this history, so the leaders mark only what does not match.
+    async fn replace_lost_claim(&self, bucket: &Bucket) -> Result<(), CustodyError> {
+        let view = self.view(bucket).await?;
+        let own = view.ownership.as_ref().filter(|_| view.may_show_lost_claim());
+        let Some(own) = own.map(|it| it.claim) else { return Ok(()) };
+        let newest = Claim::newest(&view.names)[0];
+        let Some(Succession { lost, since, .. }) = self.succession.get().filter(|it| it.own == own)
+        else {
+            let since = announce(bucket).await?;
+            self.succession.set(Some(Succession { own, lost: newest, since }));
+            if self.admission.get() == Admission::Starting {
+                self.admission.set(Admission::Announced(since));
+            }
+            return Ok(());
+        };
+
+        if newest != lost {
+            // The owner runs. This copy must not replace it during a later outage either.
+            self.change_ownership(|it| it.replaces.retain(|replaced| *replaced != it.claim))
+                .await?;
+        } else if view.began >= since + self.probation() {
+            self.other.keep_undeleted_topics(bucket).await?;
+            self.renew(bucket, view, true).await?;
+            tracing::info!(claim = %lost, "replaced the claim of a lost node to the object store");
+        }
         Ok(())
     }
 
@@ -247,7 +308,9 @@ impl Custody {
                 let is_owner = !is_foreign && view.standing.permits_changes();
                 match self.renew(bucket, view, true).await {
                     // The store may be full, and an owner needs no new claim.
-                    Err(CustodyError::Store(_)) if is_owner => self.count_confirmation().await?,
+                    Err(CustodyError::Store(_)) if is_owner => {
+                        self.change_ownership(|it| it.confirmations += 1).await?;
+                    }
                     outcome => outcome?,
                 }
             }
@@ -262,13 +325,13 @@ impl Custody {
         })
     }
 
-    async fn count_confirmation(&self) -> Result<(), CustodyError> {
-        let commit = self.writer.change_metadata(|image| {
-            let counted = image.remote_ownership.clone().map(|mut ownership| {
-                ownership.confirmations += 1;
+    async fn change_ownership(&self, change: fn(&mut Ownership)) -> Result<(), CustodyError> {
+        let commit = self.writer.change_metadata(move |image| {
+            let changed = image.remote_ownership.clone().map(|mut ownership| {
+                change(&mut ownership);
                 MetadataRecord::Remote(RemoteRecord::Ownership(ownership))
             });
-            Change { records: Vec::from_iter(counted), response: () }
+            Change { records: Vec::from_iter(changed), response: () }
         });
         commit.await.or(Err(CustodyError::Metadata))
     }
@@ -295,6 +358,7 @@ impl Custody {
         match view.standing {
             _ if Mutant::OwnerNotChecked.is_on() => Ok(view),
             Standing::StoreIsOlder => Err(CustodyError::StoreIsOlder(directory())),
+            _ if view.may_show_lost_claim() => Err(CustodyError::NotAdmitted),
             Standing::Superseded => {
                 self.contest(bucket, &view).await;
                 Err(CustodyError::Superseded(directory()))
@@ -386,4 +450,10 @@ impl Custody {
             Err(_) => {}
         }
     }
+}
+
+/// Asks a live owner to renew its claim. Returns the time from which it can see that.
+async fn announce(bucket: &Bucket) -> Result<Instant, CustodyError> {
+    bucket.add_owner(&format!("{STARTING}{:016x}", runtime::random::u64())).await?;
+    Ok(Instant::now())
 }

@@ -85,6 +85,18 @@ impl OtherHistory {
         Ok(())
     }
 
+    /// Marks the topics that this history has deleted, and that the newest manifest still has. The
+    /// nodes that wrote it may have uploaded records that this history never saw.
+    pub async fn keep_undeleted_topics(&self, bucket: &Bucket) -> Result<(), CustodyError> {
+        let manifest = newest_manifest(bucket).await?;
+        for Absent { topic, is_deleted, .. } in self.topics.absent(bucket).await? {
+            if is_deleted && manifest.catalog.topics.iter().any(|it| it.id == topic.0) {
+                bucket.keep(&bucket.layout().topic(topic.0)).await?;
+            }
+        }
+        Ok(())
+    }
+
     /// Copies the entries that the next catalog of topics would drop, and whose segments stay, into
     /// their topics' directories. A restore finds them there.
     pub async fn save_entries(&self, bucket: &Bucket) -> Result<(), CustodyError> {
