@@ -92,6 +92,8 @@ pub struct PartitionState {
     high_watermark: i64,
     log_end_offset: i64,
     flushed_end: i64,
+    /// The end offset and the checksum of the last batch with records since the partition was opened.
+    last_batch: Option<(i64, u32)>,
 }
 
 impl PartitionState {
@@ -128,6 +130,7 @@ impl PartitionState {
             high_watermark: end,
             log_end_offset: end,
             flushed_end: end,
+            last_batch: None,
         }
     }
 
@@ -262,6 +265,9 @@ impl PartitionState {
         self.transactions.apply(batch, bytes);
         self.epochs.assign(batch.partition_leader_epoch, base_offset);
         self.high_watermark = last_offset + 1;
+        if batch.records_count > 0 {
+            self.last_batch = Some((self.high_watermark, batch.crc));
+        }
         self.assert_offsets_in_order();
         true
     }

@@ -17,6 +17,7 @@ use remote_log::{
 use runtime::Mutant;
 
 use crate::chain::Chain;
+use crate::forks::{fork_in, kept_uploads};
 use crate::manifests::Manifests;
 use crate::objects::{ArchiveError, decode, get_all, list};
 use crate::partition::ArchivedPartition;
@@ -262,13 +263,22 @@ impl Archive {
             let names = if has_dir.contains(&index) { list(store, &dir)? } else { Vec::new() };
             let (own, unknown) = split_by_marker(&names);
             let (own_backups, unknown_backups) = GenerationName::split_by_marker(&names);
-            let unknown_segments =
-                if self.reads_unknown { 0 } else { unknown.len() + unknown_backups.len() };
-            let (segments, generations) =
+            let point = self.point((topic.id, index));
+            let kept = match point {
+                Some(point) => kept_uploads(&self.manifests, &dir, &names, &point.records())?,
+                None => None,
+            };
+            let is_kept = kept.is_some() || names.iter().any(|it| Layout::keeps_unlisted(it));
+            let unknown_segments = match self.reads_unknown || kept.is_some() {
+                true => 0,
+                false => unknown.len() + unknown_backups.len(),
+            };
+            let (segments, generations) = kept.unwrap_or(
                 match self.reads_unknown && !self.unknown_topics.contains(&topic.id) {
                     true => (unknown, unknown_backups),
                     false => (own, own_backups),
-                };
+                },
+            );
             // The catalogs say nothing about another history.
             let report = offsets.get(&(topic.id, index)).filter(|_| !self.reads_unknown);
             let (reported, reported_upload_end) = report.cloned().unwrap_or_default();
@@ -292,15 +302,12 @@ impl Archive {
             let absent = std::iter::once(start..start_offset).chain(chain.lost.iter().cloned());
             let absent = absent.chain(std::iter::once(chain.end_offset..reported.start));
             let expired = absent.map(|it| it.start..it.end.min(reported.start));
-            let newest = self.manifests.newest.as_ref();
-            let entry = newest.and_then(|it| it.partition(topic.id, index)).copied();
-            let past = self.past.as_ref();
             let mut partition = ArchivedPartition {
                 name: format!("{}-{index}", topic.name),
                 dir,
                 generation,
                 compacted_end,
-                point: past.and_then(|it| it.point((topic.id, index), entry.unwrap_or_default())),
+                point,
                 decided: None,
                 late_markers: Vec::new(),
                 undecided,
@@ -315,10 +322,16 @@ impl Archive {
                 first_timestamp_ms,
             };
             let end = if self.is_at_point() { reported.end } else { i64::MAX };
-            self.end_at_point(&mut partition)?;
+            self.end_at_point(&mut partition, is_kept)?;
             self.skip_known_losses(&partition, reported.start..end).map(|()| partition)
         };
         (0..topic.partitions).map(partition).collect()
+    }
+
+    /// A partition at the selected restore point.
+    fn point(&self, (topic, index): (TopicId, i32)) -> Option<PartitionPoint> {
+        let entry = self.manifests.newest.as_ref().and_then(|it| it.partition(topic, index));
+        self.past.as_ref()?.point((topic, index), entry.copied().unwrap_or_default())
     }
 
     /// The source of the selected state, and the log start offset of that state.
@@ -344,12 +357,19 @@ impl Archive {
     }
 
     /// Gives a partition the offsets of the restore point. All that an uploaded one lacks is a loss.
-    fn end_at_point(&self, partition: &mut ArchivedPartition) -> Result<(), ArchiveError> {
-        let Some(PartitionPoint { then, is_forked, .. }) = partition.point else { return Ok(()) };
+    /// `is_kept` says that its uploads have a marker.
+    fn end_at_point(
+        &self,
+        partition: &mut ArchivedPartition,
+        is_kept: bool,
+    ) -> Result<(), ArchiveError> {
+        let Some(point @ PartitionPoint { then, .. }) = partition.point else { return Ok(()) };
         let end = then.end_offset;
+        let fork = fork_in(&self.manifests, &partition.chain, &point.records(), is_kept)?;
+        let own_end = fork.unwrap_or(end);
         partition.start_offset = partition.start_offset.min(end);
-        partition.end_at(partition.end_offset.min(end));
-        partition.undecided.retain(|it| it.first_offset < end);
+        partition.end_at(partition.end_offset.min(own_end.max(partition.start_offset)));
+        partition.undecided.retain(|it| it.first_offset < own_end);
         let missing = [then.start_offset..partition.start_offset, partition.end_offset..end];
         partition.missing = missing.into_iter().filter(|range| !range.is_empty()).collect();
         if partition.start_offset == partition.end_offset {
@@ -360,7 +380,7 @@ impl Archive {
         }
         let defects = [
             (!then.is_confirmed).then_some(ArchiveError::Unconfirmed),
-            is_forked.then_some(ArchiveError::Forked),
+            fork.map(|_| ArchiveError::Forked),
             (end < partition.compacted_end).then_some(ArchiveError::Compacted),
         ];
         for error in defects.into_iter().flatten() {

@@ -9,6 +9,7 @@ use record::EndTxnMarker;
 use remote_log::{CatalogOffset, Manifest, ManifestPartition, TopicId};
 
 use crate::archive::Archive;
+use crate::forks::first_after;
 use crate::objects::ArchiveError;
 use crate::partition::ArchivedPartition;
 use crate::pieces::Piece;
@@ -124,6 +125,14 @@ fn is_restored(
     }));
     if !pairs.iter().all(|(then, restored)| then.is_reached_by(restored.end_offset)) {
         return Ok(false);
+    }
+    for (then, restored) in &pairs {
+        // Later records have taken the offsets of the manifest's own.
+        if let Some(history) = then.history
+            && first_after(&*archive.store, &restored.chain, history, then.end_offset)?.is_some()
+        {
+            return Ok(false);
+        }
     }
     for (then, restored) in pairs.into_iter().filter(|(it, _)| it.stable_offset < it.end_offset) {
         if restored.decided != Some(*then) && !has_markers(archive, then, restored)? {

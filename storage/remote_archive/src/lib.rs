@@ -10,6 +10,7 @@
 //! | `points.rs` | checks which restore points are complete |
 //! | `groups.rs` | chooses group offsets that are no newer than the restored records |
 //! | `past.rs` | finds the restore point that `--until` names, or the one before |
+//! | `forks.rs` | keeps a restore within the history of its point |
 //! | `sources.rs`, `backup.rs` | choose among remote segments and the generations of a backup |
 //! | `uploads.rs` | examines a partition's uploads, and rebuilds indexes |
 //! | `chain.rs` | chooses the uploads to read, and finds the lost offsets |
@@ -22,6 +23,7 @@
 mod archive;
 mod backup;
 mod chain;
+mod forks;
 mod groups;
 mod in_flight;
 mod manifests;

@@ -13,7 +13,9 @@ use crate::objects::{ArchiveError, decode, wait};
 pub struct Manifests {
     pub(crate) store: Arc<dyn ObjectStore>,
     pub(crate) directory: String,
-    /// Oldest first.
+    /// It also has the manifests from before takeovers.
+    pub(crate) listing: ManifestListing,
+    /// Those of one history, oldest first.
     pub names: Vec<ManifestName>,
     /// That of the last name.
     pub newest: Option<Manifest>,
@@ -32,11 +34,11 @@ impl Manifests {
                 Err(error) if error.is_data_loss() => None,
                 read => Some(read?),
             };
-        let mut names =
-            ManifestListing::parse(&wait(&dir, store.list_objects(&dir))?).names().to_vec();
+        let listing = ManifestListing::parse(&wait(&dir, store.list_objects(&dir))?);
+        let mut names = listing.names().to_vec();
         names.extend(announced.filter(|it| Some(it) > names.last()));
-        let mut all =
-            Manifests { store, directory: directory.to_owned(), names, newest: None, loss: None };
+        let directory = directory.to_owned();
+        let mut all = Manifests { store, directory, listing, names, newest: None, loss: None };
         while let (None, Some(&name)) = (&all.newest, all.names.last()) {
             match all.fetch(name) {
                 Err(error) if error.is_data_loss() => {
@@ -51,7 +53,13 @@ impl Manifests {
 
     fn fetch(&self, name: ManifestName) -> Result<Manifest, ArchiveError> {
         let key = name.key(Layout(&self.directory));
-        decode(&key, self.store.get(&key, None), |bytes| decode_object(&bytes))
+        decode(&key, self.store.get(&key, None), |bytes| Manifest::decode(&bytes))
+    }
+
+    /// The restore points of all histories, oldest first.
+    pub fn all_names(&self) -> Vec<ManifestName> {
+        let is_earlier = |it: &&ManifestName| self.names.first().is_none_or(|first| *it < first);
+        self.listing.all().iter().take_while(is_earlier).chain(&self.names).copied().collect()
     }
 
     /// `None` if a running cluster has deleted the manifest since the listing.

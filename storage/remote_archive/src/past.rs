@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use remote_log::{Manifest, ManifestName, ManifestPartition, TopicId};
+use remote_log::{Manifest, ManifestName, ManifestPartition, PointRecords, TopicId};
 use runtime::Mutant;
 
 use crate::manifests::Manifests;
@@ -17,8 +17,10 @@ pub(crate) enum Past {
     Point {
         /// The first manifest that is [`SKEW_MS_MAX`] later.
         horizon: Option<Manifest>,
-        /// The partitions that later had a lower end, so that their offsets were used again.
-        forked: BTreeSet<(TopicId, i32)>,
+        /// The partitions that had a lower end before the next takeover.
+        cut_back: BTreeSet<(TopicId, i32)>,
+        /// The number of takeovers since.
+        takeovers: usize,
     },
     /// Any other time.
     Time {
@@ -34,20 +36,34 @@ pub(crate) struct PartitionPoint {
     pub then: ManifestPartition,
     /// No transaction that was decided at the point has records from this offset on.
     pub horizon: i64,
-    pub is_forked: bool,
+    is_cut_back: bool,
+    takeovers: usize,
+}
+
+impl PartitionPoint {
+    pub fn records(&self) -> PointRecords {
+        let PartitionPoint { then, is_cut_back, takeovers, .. } = *self;
+        let offsets = then.start_offset..then.end_offset;
+        PointRecords { offsets, history: then.history, takeovers, is_cut_back }
+    }
 }
 
 impl Past {
     /// `None` without manifests. For a restore point, the later ones are dropped from `manifests`.
     pub fn find(manifests: &mut Manifests, until_ms: i64) -> Result<Option<Past>, ArchiveError> {
         let names = manifests.names.clone();
-        let exact = names.iter().filter(|it| it.time_ms == until_ms);
+        let all = manifests.all_names();
+        let exact = all.iter().filter(|it| it.time_ms == until_ms);
         if let Some(&name) = exact.max_by_key(|it| it.is_requested)
             && !Mutant::RestorePointCutByTimestamps.is_on()
             && let Some(point) = manifests.read(name)?.map(|it| it.into_owned())
         {
-            let past = Past::at(manifests, name, &point)?;
-            manifests.names.retain(|it| *it <= name);
+            let own = match names.contains(&name) {
+                true => names,
+                false => manifests.listing.history_of(name).to_vec(),
+            };
+            let past = Past::at(manifests, &own, name, &point)?;
+            manifests.names = own.into_iter().filter(|it| *it <= name).collect();
             (manifests.newest, manifests.loss) = (Some(point), None);
             return Ok(Some(past));
         }
@@ -60,33 +76,36 @@ impl Past {
         Ok(None)
     }
 
+    /// `own` are the manifests of the point's history.
     fn at(
         manifests: &Manifests,
+        own: &[ManifestName],
         name: ManifestName,
         point: &Manifest,
     ) -> Result<Past, ArchiveError> {
-        let (mut horizon, mut forked) = (None, BTreeSet::new());
+        let (mut horizon, mut cut_back) = (None, BTreeSet::new());
         // A manifest of the same sequence was written at the same time, and may have older reports.
-        for &later in manifests.names.iter().filter(|it| it.sequence > name.sequence) {
+        for &later in own.iter().filter(|it| it.sequence > name.sequence) {
             let Some(manifest) = read_if_valid(manifests, later)? else { continue };
             for (topic, index, now) in manifest.all_partitions().filter(|it| it.2.is_confirmed) {
                 if point.partition(topic, index).is_some_and(|it| now.end_offset < it.end_offset) {
-                    forked.insert((topic, index));
+                    cut_back.insert((topic, index));
                 }
             }
             if later.time_ms.saturating_sub(name.time_ms) >= SKEW_MS_MAX {
                 horizon.get_or_insert(manifest);
             }
         }
-        Ok(Past::Point { horizon, forked })
+        Ok(Past::Point { horizon, cut_back, takeovers: manifests.listing.takeovers_after(name) })
     }
 
     /// `newest` is the partition's entry in the newest manifest.
     pub fn point(&self, at: (TopicId, i32), newest: ManifestPartition) -> Option<PartitionPoint> {
-        let Past::Point { horizon, forked } = self else { return None };
+        let Past::Point { horizon, cut_back, takeovers } = self else { return None };
         let later = horizon.as_ref().and_then(|it| it.partition(at.0, at.1));
         let horizon = later.filter(|it| it.is_confirmed).map_or(i64::MAX, |it| it.end_offset);
-        Some(PartitionPoint { then: newest, horizon, is_forked: forked.contains(&at) })
+        let is_cut_back = cut_back.contains(&at);
+        Some(PartitionPoint { then: newest, horizon, is_cut_back, takeovers: *takeovers })
     }
 }
 

@@ -1,11 +1,11 @@
 //! Checks the restore points of a bucket, by the rule of [`remote_log::check_points`].
 
+use std::ops::Range;
 use std::sync::Arc;
 
 use bytes::Bytes;
 use remote_log::{
-    BackupNote, CheckedPoint, Holdings, Layout, Manifest, ManifestName, PointStore, SegmentName,
-    StoreError, check_points, decode_object,
+    CheckedPoint, Holdings, Layout, Manifest, ManifestName, PointStore, StoreError, check_points,
 };
 
 use crate::manifests::Manifests;
@@ -14,28 +14,19 @@ use crate::objects::{ArchiveError, block_on};
 impl Manifests {
     /// The readable restore points, oldest first. Lists every uploaded partition.
     pub fn points(&self) -> Result<Vec<CheckedPoint>, ArchiveError> {
-        block_on(check_points(&Reads(self), Layout(&self.directory), &self.names))
+        let layout = Layout(&self.directory);
+        block_on(check_points(&Reads(self), layout, &self.listing, &self.all_names()))
     }
 }
 
-struct Reads<'a>(&'a Manifests);
-
-impl Reads<'_> {
-    async fn get(&self, key: &str) -> Result<Option<Bytes>, ArchiveError> {
-        match self.0.store.get(key, None).await {
-            Err(StoreError::NotFound) => Ok(None),
-            Err(source) => Err(ArchiveError::Store { key: key.to_owned(), source }),
-            Ok(bytes) => Ok(Some(bytes)),
-        }
-    }
-}
+pub(crate) struct Reads<'a>(pub &'a Manifests);
 
 impl PointStore for Reads<'_> {
     type Error = ArchiveError;
 
     async fn manifest(&self, name: ManifestName) -> Result<Option<Arc<Manifest>>, ArchiveError> {
-        let bytes = self.get(&name.key(Layout(&self.0.directory))).await?;
-        Ok(bytes.and_then(|it| decode_object(&it).ok()).map(Arc::new))
+        let decode = |bytes: Bytes| Manifest::decode(&bytes).ok().map(Arc::new);
+        self.read(&name.key(Layout(&self.0.directory)), None, decode).await
     }
 
     async fn holdings(&self, dir: String) -> Result<Holdings, ArchiveError> {
@@ -45,11 +36,16 @@ impl PointStore for Reads<'_> {
         }
     }
 
-    async fn note(
+    async fn read<T>(
         &self,
         key: &str,
-        segment: SegmentName,
-    ) -> Result<Option<BackupNote>, ArchiveError> {
-        Ok(self.get(key).await?.and_then(|it| BackupNote::decode(&it, segment).ok()))
+        range: Option<Range<u64>>,
+        decode: impl Fn(Bytes) -> Option<T>,
+    ) -> Result<Option<T>, ArchiveError> {
+        match self.0.store.get(key, range).await {
+            Err(StoreError::NotFound) => Ok(None),
+            Err(source) => Err(ArchiveError::Store { key: key.to_owned(), source }),
+            Ok(bytes) => Ok(decode(bytes)),
+        }
     }
 }

@@ -11,6 +11,7 @@ use remote_log::*;
 use crate::{Archive, ArchiveError, RestoredGroups};
 
 mod earlier_states;
+mod forks;
 
 const TOPIC: TopicId = [1; 16];
 

@@ -197,8 +197,9 @@ fn a_manifest_has_the_name_and_bytes_of_version_12() {
         uploaded_end: 4,
         is_uploaded: true,
         is_confirmed: false,
+        history: None,
     };
-    let manifest = Manifest {
+    let mut manifest = Manifest {
         catalog: TopicCatalog::default(),
         deleted: [(TOPIC, DeletedTopic { topic, deleted_ms: 4 })].into(),
         partitions: [(TOPIC, [(0, partition)].into())].into(),
@@ -207,4 +208,13 @@ fn a_manifest_has_the_name_and_bytes_of_version_12() {
     let golden = b"\0\0\0\0\0\x01TTTTTTTTTTTTTTTTTTTTTTTTTTTTTTTT\x01t\x02\x06\0\x08\
                    \x01TTTTTTTTTTTTTTTT\x01\0\x02\x04\x06\x08\x01\0\x01\x06\x01\x01g\0";
     assert_eq!(body(&manifest), golden);
+
+    let without_histories = manifest.clone();
+    assert_eq!(Manifest::decode(&encode_object(&manifest)).as_ref(), Ok(&without_histories));
+    let history = Some(History { epoch: 1, epoch_max: 2, checksum: Some(3) });
+    manifest.partitions.insert(TOPIC, [(0, ManifestPartition { history, ..partition })].into());
+    let object = manifest.encode();
+    assert!(object.ends_with(&[&golden[..], b"\x01\x01\x02\x04\x01\x03"].concat()));
+    assert_eq!(Manifest::decode(&object), Ok(manifest));
+    assert_eq!(decode_object(&object), Ok(without_histories), "as release 0.5 reads it");
 }

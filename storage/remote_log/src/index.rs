@@ -131,6 +131,11 @@ impl SegmentIndex {
         }
     }
 
+    /// The leader epoch of the last batch that begins at or before `offset`.
+    pub fn epoch_of(&self, offset: i64) -> Option<i32> {
+        self.epochs.iter().rfind(|(_, start)| *start <= offset).map(|(epoch, _)| *epoch)
+    }
+
     /// Records the offsets from the last block up to `end_offset` as lost.
     pub fn push_lost(&mut self, end_offset: i64) {
         self.blocks.pop_if(|last| last.is_lost());

@@ -9,8 +9,10 @@ mod catalog;
 mod envelope;
 #[cfg(test)]
 mod golden_tests;
+mod history;
 mod holdings;
 mod index;
+mod kept_chains;
 mod layout;
 mod manifest;
 mod manifest_name;
@@ -27,6 +29,7 @@ pub use catalog::{
     OffsetCatalog, PartitionOffsets, Settings, TopicCatalog,
 };
 pub use envelope::{CorruptObject, decode_object, encode_object};
+pub use history::{Histories, History, PointRecords};
 pub use holdings::{Holdings, Source};
 pub use index::{Aborted, Block, SegmentIndex};
 pub use layout::{Layout, TopicId};

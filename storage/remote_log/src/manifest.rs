@@ -6,9 +6,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use crate::catalog::{CatalogGroup, CatalogOffset, CatalogTopic, OffsetCatalog, TopicCatalog};
+use crate::envelope::{CorruptObject, decode_object, encode_object};
+use crate::history::{Histories, History};
 use crate::layout::TopicId;
 
 /// Everything that a restore needs besides records and settings. Its name has its time.
@@ -49,9 +52,29 @@ pub struct ManifestPartition {
     pub is_uploaded: bool,
     /// A confirmed leader has reported for this manifest. Otherwise the offsets are older ones.
     pub is_confirmed: bool,
+    /// `None` if the partition is empty or not uploaded, or a release before 0.6 has reported or
+    /// written it. It is encoded apart from the other fields, as one of the [`Histories`].
+    #[serde(skip)]
+    pub history: Option<History>,
 }
 
 impl Manifest {
+    /// The object of the manifest and its histories.
+    pub fn encode(&self) -> Bytes {
+        let histories = Histories(self.all_partitions().map(|(.., it)| it.history).collect());
+        encode_object(&(self, histories))
+    }
+
+    /// The inverse of [`Manifest::encode`].
+    pub fn decode(bytes: &[u8]) -> Result<Manifest, CorruptObject> {
+        let (mut manifest, Histories(histories)): (Manifest, Histories) = decode_object(bytes)?;
+        let partitions = manifest.partitions.values_mut().flat_map(BTreeMap::values_mut);
+        for (partition, history) in partitions.zip(histories) {
+            partition.history = history;
+        }
+        Ok(manifest)
+    }
+
     /// The partitions in the catalogs of an earlier format version. The latest report counts, not
     /// the largest offset: a partition may have begun again in another Raft group.
     pub fn from_catalogs(mut catalogs: Vec<(OffsetCatalog, Vec<i64>)>) -> Manifest {
@@ -87,6 +110,20 @@ impl Manifest {
     pub fn all_offsets(&self) -> impl Iterator<Item = (&str, &CatalogOffset)> {
         let groups = self.groups.values().flatten();
         groups.flat_map(|group| group.offsets.iter().map(|it| (group.id.as_str(), it)))
+    }
+
+    /// Takes from `previous` the checksums of unchanged partitions. A leader knows none after a restart.
+    pub fn inherit_checksums(&mut self, previous: &Manifest) {
+        for (topic, index, old) in previous.all_partitions() {
+            if let Some(new) = self.partitions.get_mut(&topic).and_then(|it| it.get_mut(&index))
+                && let (Some(known), Some(reported)) = (old.history, new.history)
+                && (old.end_offset, known.epoch) == (new.end_offset, reported.epoch)
+                && known.checksum.is_some()
+                && reported.checksum.is_none()
+            {
+                new.history = Some(known);
+            }
+        }
     }
 
     /// Takes from `previous` what no leader has reported: unconfirmed partitions, missing
@@ -191,6 +228,21 @@ mod tests {
         let offsets = next.all_offsets().map(|(group, it)| (group, it.topic[0], it.offset));
         assert_eq!(Vec::from_iter(offsets), [("0", 1, 9), ("0", 2, 5), ("1", 1, 5), ("1", 2, 5)]);
         assert!(!next.partition([1; 16], 0).unwrap().is_confirmed, "it may have more records");
+    }
+
+    #[test]
+    fn a_checksum_outlasts_a_restart_only_while_the_last_batch_is_the_same() {
+        let with = |end, epoch, checksum| {
+            let mut manifest = manifest(&[1], &[], end);
+            let partition = manifest.partitions.get_mut(&[1; 16]).unwrap().get_mut(&0).unwrap();
+            partition.history = Some(History { epoch, epoch_max: epoch, checksum });
+            manifest
+        };
+        for (end, epoch, expected) in [(5, 2, Some(7)), (6, 2, None), (5, 3, None)] {
+            let mut next = with(end, epoch, None);
+            next.inherit_checksums(&with(5, 2, Some(7)));
+            assert_eq!(next, with(end, epoch, expected));
+        }
     }
 
     #[test]

@@ -64,8 +64,8 @@ impl fmt::Display for ManifestName {
 pub struct ManifestListing {
     /// Oldest first.
     names: Vec<ManifestName>,
-    /// The last manifest before the latest takeover, which has a marker.
-    taken_over: Option<ManifestName>,
+    /// The last manifest before each takeover, which has a marker. Oldest first.
+    takeovers: Vec<ManifestName>,
 }
 
 impl ManifestListing {
@@ -76,19 +76,38 @@ impl ManifestListing {
         let mut names = Vec::from_iter(manifests.filter_map(|(dir, _)| ManifestName::parse(dir)));
         names.sort_unstable();
         let marked = keys().filter_map(|(dir, _)| ManifestName::parse(Layout::kept_by(dir)?));
-        ManifestListing { names, taken_over: marked.max() }
+        let mut takeovers = Vec::from_iter(marked);
+        takeovers.sort_unstable();
+        ManifestListing { names, takeovers }
     }
 
     /// The manifests of the history that wrote the newest one, oldest first. Another history had other
     /// records at the same offsets.
     pub fn names(&self) -> &[ManifestName] {
-        let own = &self.names[self.names.partition_point(|it| Some(*it) <= self.taken_over)..];
-        if own.is_empty() { &self.names } else { own }
+        self.names.last().map_or(&[], |newest| self.history_of(*newest))
+    }
+
+    /// The manifests of all histories, oldest first.
+    pub fn all(&self) -> &[ManifestName] {
+        &self.names
+    }
+
+    /// The manifests that no takeover separates from `name`, oldest first.
+    pub fn history_of(&self, name: ManifestName) -> &[ManifestName] {
+        let takeovers = self.takeovers_after(name);
+        let start = self.names.partition_point(|it| self.takeovers_after(*it) > takeovers);
+        let end = self.names.partition_point(|it| self.takeovers_after(*it) >= takeovers);
+        &self.names[start..end]
+    }
+
+    /// The number of takeovers since `name` was written.
+    pub fn takeovers_after(&self, name: ManifestName) -> usize {
+        self.takeovers.len() - self.takeovers.partition_point(|last| *last < name)
     }
 
     /// The sequence of the next manifest.
     pub fn next_sequence(&self) -> u64 {
-        let greatest = self.names.last().copied().max(self.taken_over);
+        let greatest = self.names.last().max(self.takeovers.last());
         greatest.map_or(1, |it| it.sequence.saturating_add(1))
     }
 
@@ -180,12 +199,12 @@ mod tests {
     #[test]
     fn a_wrong_clock_makes_no_manifest_old_and_holds_none_back() {
         let names = vec![name(1, 10), name(2, 9_999), name(3, 20), name(4, 90), name(5, 0)];
-        let old = ManifestListing { names, taken_over: None }.older_than(50, 100);
+        let old = ManifestListing { names, takeovers: Vec::new() }.older_than(50, 100);
         assert_eq!(old, [name(3, 20), name(1, 10)]);
     }
 
     #[test]
-    fn the_first_manifest_after_a_takeover_hides_the_earlier_ones() {
+    fn the_first_manifest_after_a_takeover_begins_another_history() {
         let (other, own) = (name(9, 7), name(10, 5));
         let keys = [
             format!("{other}/manifest"),
@@ -195,7 +214,9 @@ mod tests {
         ];
         let objects = keys.map(|key| (key, 0));
         assert_eq!(ManifestListing::parse(&objects[..3]).names(), [other]);
-        assert_eq!(ManifestListing::parse(&objects).names(), [own]);
+        let listing = ManifestListing::parse(&objects);
+        assert_eq!((listing.names(), listing.history_of(other)), (&[own][..], &[other][..]));
+        assert_eq!([other, own].map(|it| listing.takeovers_after(it)), [1, 0]);
         assert_eq!(ManifestListing::parse(&objects[1..2]).next_sequence(), 10);
     }
 }

@@ -2,20 +2,20 @@
 //!
 //! A point is complete if the store has, for each partition that was tiered or backed up then, the
 //! records from its start offset to its end offset, and the markers of the transactions that were open.
-//! Each manifest is read once, and each partition is listed once.
+//! They must be of the point's own history (`history.rs`). Each manifest is read once, and each partition is listed once.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::sync::Arc;
 
+use bytes::Bytes;
 use futures_util::{StreamExt, stream};
 
-use crate::backup::BackupNote;
+use crate::history::PointRecords;
 use crate::holdings::Holdings;
 use crate::layout::{Layout, TopicId};
 use crate::manifest::{Manifest, ManifestPartition};
-use crate::manifest_name::ManifestName;
-use crate::segment::SegmentName;
+use crate::manifest_name::{ManifestListing, ManifestName};
 
 /// The manifests, and the partitions, that are read at a time.
 const MANIFESTS_MAX: usize = 8;
@@ -40,12 +40,13 @@ pub trait PointStore {
     /// Lists a partition's directory for [`Holdings::parse`].
     fn holdings(&self, dir: String) -> impl Future<Output = Result<Holdings, Self::Error>>;
 
-    /// Reads the note in the index `key` of a segment.
-    fn note(
+    /// Reads and decodes an object of an upload, or a range of it.
+    fn read<T>(
         &self,
         key: &str,
-        segment: SegmentName,
-    ) -> impl Future<Output = Result<Option<BackupNote>, Self::Error>>;
+        range: Option<Range<u64>>,
+        decode: impl Fn(Bytes) -> Option<T>,
+    ) -> impl Future<Output = Result<Option<T>, Self::Error>>;
 }
 
 /// A restore point, with the topics of which a restore would not give exactly its records.
@@ -69,46 +70,67 @@ impl CheckedPoint {
 /// What a point needs of one partition.
 #[derive(PartialEq, Eq)]
 struct Need {
-    offsets: Range<i64>,
+    records: PointRecords,
     /// The markers of the transactions that were open are before this offset.
     markers_end: i64,
+}
+
+/// A partition in a manifest after the point that is being added.
+struct Later {
+    sequence: u64,
+    stable_offset: i64,
+    end_offset: i64,
+    /// The least end offset from this manifest on.
+    end_offset_min: i64,
 }
 
 /// What the points need of one partition. They are added from the newest to the oldest.
 struct Needs {
     topic: String,
-    /// The sequence, last stable offset and end offset of later manifests. The ends descend.
-    later: Vec<(u64, i64, i64)>,
+    /// The number of takeovers after the point that is being added.
+    takeovers: usize,
+    /// The manifests up to the next takeover, newest first.
+    later: Vec<Later>,
     /// Each with the positions of its points.
     ranges: Vec<(Need, Range<usize>)>,
 }
 
 impl Needs {
     fn new(topic: &str) -> Needs {
-        Needs { topic: topic.to_owned(), later: Vec::new(), ranges: Vec::new() }
+        Needs { topic: topic.to_owned(), takeovers: 0, later: Vec::new(), ranges: Vec::new() }
     }
 
-    /// Whether the log was cut back after `then`, so that other records have taken its offsets.
-    /// A manifest of the same sequence was written at the same time, and may have older reports.
-    fn was_cut_back(&self, sequence: u64, then: &ManifestPartition) -> bool {
-        let next = self.later.iter().rfind(|(later, ..)| *later > sequence);
-        next.is_some_and(|(.., end)| *end < then.end_offset)
+    /// Forgets the manifests of a later history.
+    fn enter_history(&mut self, takeovers: usize) {
+        if self.takeovers != takeovers {
+            self.takeovers = takeovers;
+            self.later.clear();
+        }
     }
 
     /// Returns false if no store can have the point's records.
     fn add(&mut self, point: usize, sequence: u64, then: &ManifestPartition) -> bool {
         let offsets = then.start_offset..then.end_offset;
-        if !then.is_confirmed || offsets.is_empty() || self.was_cut_back(sequence, then) {
-            return then.is_confirmed && offsets.is_empty();
+        if !then.is_confirmed || offsets.is_empty() {
+            return then.is_confirmed;
         }
+
+        // A manifest of the same sequence was written at the same time, and may have older reports.
+        let next = self.later.iter().rfind(|it| it.sequence > sequence);
+        let is_cut_back = next.is_some_and(|it| it.end_offset_min < offsets.end);
         let markers_end = match then.stable_offset >= offsets.end {
             true => offsets.end,
             false => {
-                let decided = self.later.iter().rfind(|(_, stable, _)| *stable >= offsets.end);
-                decided.map_or(i64::MAX, |(.., end)| *end)
+                let continues = |it: &&Later| it.end_offset >= offsets.end || !is_cut_back;
+                let mut later = self.later.iter().rev().take_while(continues);
+                let decided = later.find(|it| it.stable_offset >= offsets.end);
+                decided.map_or(i64::MAX, |it| it.end_offset)
             }
         };
-        let need = Need { offsets, markers_end };
+
+        let records =
+            PointRecords { offsets, history: then.history, takeovers: self.takeovers, is_cut_back };
+        let need = Need { records, markers_end };
         match self.ranges.last_mut() {
             Some((last, points)) if *last == need && points.end == point => points.end += 1,
             _ => self.ranges.push((need, point..point + 1)),
@@ -117,27 +139,33 @@ impl Needs {
     }
 
     fn note_later(&mut self, sequence: u64, then: &ManifestPartition) {
-        let (stable, end) = (then.stable_offset, then.end_offset);
-        let is_known = self.later.last().is_some_and(|it| (it.1, it.2) == (stable, end));
-        if then.is_confirmed && !is_known && !self.was_cut_back(sequence, then) {
-            self.later.push((sequence, stable, end));
+        let ManifestPartition { stable_offset, end_offset, is_confirmed, .. } = *then;
+        let last = self.later.last();
+        let is_known =
+            last.is_some_and(|it| (it.stable_offset, it.end_offset) == (stable_offset, end_offset));
+        if is_confirmed && !is_known {
+            let end_offset_min = last.map_or(end_offset, |it| it.end_offset_min.min(end_offset));
+            self.later.push(Later { sequence, stable_offset, end_offset, end_offset_min });
         }
     }
 }
 
-/// Checks the manifests `names`, which are in order. Those that cannot be read are left out.
+/// Checks the manifests `names` of `listing`, which are in order. Those that cannot be read are left
+/// out.
 pub async fn check_points<S: PointStore>(
     store: &S,
     layout: Layout<'_>,
+    listing: &ManifestListing,
     names: &[ManifestName],
 ) -> Result<Vec<CheckedPoint>, S::Error> {
-    check_topics(store, layout, names, &BTreeSet::new()).await
+    check_topics(store, layout, listing, names, &BTreeSet::new()).await
 }
 
 /// Like [`check_points`], but only `topics` count, unless that is empty.
 pub async fn check_topics<S: PointStore>(
     store: &S,
     layout: Layout<'_>,
+    listing: &ManifestListing,
     names: &[ManifestName],
     topics: &BTreeSet<String>,
 ) -> Result<Vec<CheckedPoint>, S::Error> {
@@ -151,6 +179,7 @@ pub async fn check_topics<S: PointStore>(
             for (index, then) in manifest.partitions.get(&topic.id).into_iter().flatten() {
                 let own =
                     needs.entry((topic.id, *index)).or_insert_with(|| Needs::new(&topic.name));
+                own.enter_history(listing.takeovers_after(name));
                 if then.is_uploaded && !own.add(points.len(), name.sequence, then) {
                     lost.insert(topic.name.clone());
                 }
@@ -191,24 +220,28 @@ async fn shortfalls<S: PointStore>(
     needs: &Needs,
 ) -> Result<Vec<(Range<usize>, bool)>, S::Error> {
     let now = newest.partition(topic, index);
-    // A restore does not read the directory of a topic that the cluster has forgotten.
-    let mut holdings = match now {
-        Some(_) => store.holdings(layout.partition(topic, index)).await?,
-        None => Holdings::default(),
+    // Only a history shows whose records are in the directory of a topic that the cluster has forgotten.
+    let has_history = needs.ranges.iter().any(|(need, _)| need.records.history.is_some());
+    let mut holdings = match now.is_some() || has_history {
+        true => store.holdings(layout.partition(topic, index)).await?,
+        false => Holdings::default(),
     };
     if let Some(now) = now {
         holdings.accept_unindexed(now.start_offset..now.uploaded_end);
     }
     let uploading = now.filter(|it| it.is_uploaded && !newest.deleted.contains_key(&topic));
     let mut shortfalls = Vec::new();
-    for (Need { offsets, markers_end }, points) in &needs.ranges {
-        let markers = offsets.end..*markers_end;
-        let lacking = match holdings.source_of(store, offsets).await? {
-            None => offsets,
-            Some(_) if !markers.is_empty() && !holdings.has(&markers) => &markers,
+    for (Need { records, markers_end }, points) in &needs.ranges {
+        let markers = records.offsets.end..*markers_end;
+        let lacking = match holdings.source_of(store, records).await? {
+            None => &records.offsets,
+            Some(source) if !markers.is_empty() && !holdings.continues(source, &markers) => {
+                &markers
+            }
             Some(_) => continue,
         };
-        let is_pending = uploading.is_some_and(|it| holdings.awaits(lacking, it.start_offset));
+        let is_pending = !records.precedes_fork()
+            && uploading.is_some_and(|it| holdings.awaits(lacking, it.start_offset));
         shortfalls.push((points.clone(), is_pending));
     }
     Ok(shortfalls)

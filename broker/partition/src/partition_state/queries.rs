@@ -61,6 +61,12 @@ impl PartitionState {
         &self.epochs
     }
 
+    /// The checksum of the batch that ends at the high watermark, if it has records and was applied
+    /// since the partition was opened.
+    pub fn last_checksum(&self) -> Option<u32> {
+        self.last_batch.filter(|(end, _)| *end == self.high_watermark).map(|(_, crc)| crc)
+    }
+
     /// How often the replica has moved between shards of this node.
     pub fn handovers(&self) -> u64 {
         self.handovers

@@ -13,7 +13,7 @@ use context::{Images, ShardContext};
 use futures_util::future::join_all;
 use groups::{GroupShard, OFFSETS_TOPIC};
 use metadata::PartitionId;
-use remote_log::{CatalogGroup, ManifestPartition};
+use remote_log::{CatalogGroup, Histories, ManifestPartition};
 use replica::{Partitions, Raft};
 use rpc::PeerId;
 use runtime::task::yield_if_needed;
@@ -52,8 +52,8 @@ struct ManifestPartitions(Vec<PartitionId>);
 
 impl PeerCall for ManifestPartitions {
     const METHOD: Method = Method::ManifestPartitions;
-    /// The partitions that the shard leads, and its time unless its clock is wrong.
-    type Response = (Vec<(PartitionId, ManifestPartition)>, Option<i64>);
+    /// The partitions that the shard leads, its time unless its clock is wrong, and their histories.
+    type Response = (Vec<(PartitionId, ManifestPartition)>, Option<i64>, Histories);
 }
 
 impl ManifestPartitions {
@@ -78,7 +78,8 @@ impl ManifestPartitions {
                 reports.push((partition.id, ManifestPartition { is_confirmed: true, ..report }));
             }
         }
-        (reports, part.shard.node.clock.now_ms())
+        let histories = Histories(reports.iter().map(|(_, it)| it.history).collect());
+        (reports, part.shard.node.clock.now_ms(), histories)
     }
 }
 
@@ -129,7 +130,10 @@ impl Census {
         });
         let responses = join_all(calls).await;
         let (mut partitions, mut time_ms) = (BTreeMap::new(), self.shard.node.clock.now_ms());
-        for (reports, clock_ms) in responses.into_iter().flatten() {
+        for (mut reports, clock_ms, Histories(histories)) in responses.into_iter().flatten() {
+            for ((_, report), history) in reports.iter_mut().zip(histories) {
+                report.history = history;
+            }
             partitions.extend(reports);
             time_ms = time_ms.max(clock_ms);
             yield_if_needed().await;
@@ -159,7 +163,7 @@ impl Census {
 
 #[cfg(test)]
 mod tests {
-    use cluster::messages::encode;
+    use cluster::messages::{decode, encode};
     use metadata::TopicId;
 
     use super::*;
@@ -172,8 +176,12 @@ mod tests {
         assert_eq!(encode(&ManifestGroups { coordinator: 1, after }), b"\x02\x01\x01g\x01t"[..]);
         let id = PartitionId { topic: TopicId([b'T'; 16]), index: 1 };
         assert_eq!(encode(&ManifestPartitions(vec![id])), b"\x01TTTTTTTTTTTTTTTT\x02"[..]);
-        let reports: <ManifestPartitions as PeerCall>::Response =
-            (vec![(id, ManifestPartition::default())], Some(2));
-        assert_eq!(encode(&reports), b"\x01TTTTTTTTTTTTTTTT\x02\0\0\0\0\0\0\x01\x04"[..]);
+        let released = b"\x01TTTTTTTTTTTTTTTT\x02\0\0\0\0\0\0\x01\x04";
+        let mut reports: <ManifestPartitions as PeerCall>::Response = decode(released).unwrap();
+        let partitions = vec![(id, ManifestPartition::default())];
+        assert_eq!(reports, (partitions, Some(2), Histories::default()));
+
+        reports.2.0.push(Some(remote_log::History { epoch: 1, epoch_max: 2, checksum: Some(3) }));
+        assert_eq!(encode(&reports), [&released[..], b"\x01\x01\x02\x04\x01\x03"].concat());
     }
 }

@@ -78,7 +78,7 @@ pub async fn restore_points(
         let newest = newest.map_err(|_| StoreError::Failed("a read timed out".to_owned()))??;
         let deleted = topics.restorable(&bucket).await?.into_values();
         let losses = super::contents::deletion_losses(&there.writer.latest());
-        let names = newest.listing.names();
+        let names = newest.listing.all();
         let (unchecked, names) =
             names.split_at(names.iter().take_while(|it| it.time_ms < since_ms).count());
         let (unchecked, mut checked) = (unchecked.to_vec(), Vec::new());
@@ -86,7 +86,8 @@ pub async fn restore_points(
             // A check takes memory for each partition of each point.
             let _lock = there.one_check.acquire(1).await;
             let reads = super::stored_manifests::PointReads { bucket: &bucket, newest: &newest };
-            checked = check_topics(&reads, bucket.layout(), names, &selected).await?;
+            checked =
+                check_topics(&reads, bucket.layout(), &newest.listing, names, &selected).await?;
         }
         Ok(StoredPoints {
             checked,

@@ -7,8 +7,8 @@ use config::{TopicConfig, TopicOverrides};
 use groups::GroupShard;
 use metadata::{ConfigResource, Image, RaftGroupId, Topic};
 use remote_log::{
-    CatalogGroup, CatalogOffset, CatalogTopic, ManifestPartition, OffsetCatalog, PartitionOffsets,
-    Settings, TopicCatalog,
+    CatalogGroup, CatalogOffset, CatalogTopic, History, ManifestPartition, OffsetCatalog,
+    PartitionOffsets, Settings, TopicCatalog,
 };
 use replica::{Partition, Partitions};
 use runtime::task::yield_if_needed;
@@ -79,7 +79,19 @@ pub(crate) fn partition(
         uploaded_end: state.cold_end().or_else(backed_up).unwrap_or(0),
         is_uploaded: policy.destination != Destination::None,
         is_confirmed: false,
+        history: history(partition).filter(|_| policy.destination != Destination::None),
     }
+}
+
+fn history(partition: &Partition) -> Option<History> {
+    let state = partition.state();
+    let epoch = state.epochs().epoch_of(state.high_watermark() - 1)?;
+    let checksum = state.last_checksum();
+    // The offset shows compaction under an earlier `cleanup.policy`.
+    let is_compacted = state.config().cleanup_policy.compact || state.purge().offset() > 0;
+    let may_end_in_gap = is_compacted && checksum.is_none();
+    let epoch_max = if may_end_in_gap { state.leader_epoch() } else { epoch };
+    Some(History { epoch, epoch_max, checksum })
 }
 
 /// One catalog for each Raft group that this shard leads, with the ends of its partitions' uploads.

@@ -79,14 +79,18 @@ impl ManifestWriter {
         let needed = needed_points(&image, listing.names());
         let is_requested = demand >= ManifestDemand::Requested;
         let reusable = newest.filter(|it| !is_requested && Some(it) == listing.names().last());
+        let is_same_history = newest.is_some_and(|it| listing.takeovers_after(it) == 0);
         let build = move || {
             if !add_reports(&mut manifest, &image, reports) && demand == ManifestDemand::Whole {
                 return Err(CustodyError::Metadata);
             }
             manifest.inherit(&previous);
+            if is_same_history {
+                manifest.inherit_checksums(&previous);
+            }
             let entries = manifest.all_partitions().count() + manifest.all_offsets().count();
             let is_due = reusable.is_none() || manifest != *previous;
-            Ok((entries, is_due.then(|| (encode_object(&manifest), Arc::new(manifest)))))
+            Ok((entries, is_due.then(|| (manifest.encode(), Arc::new(manifest)))))
         };
         let ((entries, new), layout, mut newest) =
             (compute(build).await?, bucket.layout(), reusable);

@@ -3,14 +3,15 @@
 //! Lives on: any shard. A manifest never changes, so the newest one is cached by its name.
 
 use std::cell::RefCell;
+use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::future::try_join_all;
 use remote_log::{
-    BackupNote, CorruptObject, GroupCatalog, Holdings, Manifest, ManifestListing, ManifestName,
-    OffsetCatalog, PointStore, SegmentName, StoreError, decode_object,
+    CorruptObject, GroupCatalog, Holdings, Manifest, ManifestListing, ManifestName, OffsetCatalog,
+    PointStore, StoreError, decode_object,
 };
 use runtime::task::{compute, yield_if_needed};
 use runtime::time::Instant;
@@ -76,7 +77,7 @@ pub(crate) async fn read(
     // The shard checks only the frame; the body may be large.
     let check = |bytes: Bytes| decode_object::<()>(&bytes).is_ok().then_some(bytes);
     let bytes = bucket.read_valid(&name.key(bucket.layout()), None, check).await?;
-    Ok(compute(move || decode_object::<Manifest>(&bytes?).ok().map(Arc::new)).await)
+    Ok(compute(move || Manifest::decode(&bytes?).ok().map(Arc::new)).await)
 }
 
 /// The reads of a check of restore points.
@@ -104,12 +105,13 @@ impl PointStore for PointReads<'_> {
         Ok(compute(move || Holdings::parse(dir, &objects)).await)
     }
 
-    async fn note(
+    async fn read<T>(
         &self,
         key: &str,
-        segment: SegmentName,
-    ) -> Result<Option<BackupNote>, StoreError> {
-        self.bucket.read_valid(key, None, |bytes| BackupNote::decode(&bytes, segment).ok()).await
+        range: Option<Range<u64>>,
+        decode: impl Fn(Bytes) -> Option<T>,
+    ) -> Result<Option<T>, StoreError> {
+        self.bucket.read_valid(key, range, decode).await
     }
 }
 

@@ -35,7 +35,7 @@ pub(super) async fn end_decided_transactions(
         let Some(&name) = name else { continue };
         let index = bucket.read_index(&chain.dir, name).await.map_err(failed)?;
         let Some(index) = index else { continue };
-        let epoch = index.epochs.iter().rfind(|(_, start)| *start <= first).map(|it| it.0);
+        let epoch = index.epoch_of(first);
         let has_same_batch = epoch == partition.state().epochs().epoch_of(first)
             && !index.lost().any(|lost| lost.contains(&first));
         let mut aborted = index.aborted_in(first..first + 1).into_iter();

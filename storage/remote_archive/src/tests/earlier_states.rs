@@ -20,7 +20,7 @@ impl Bucket {
     }
 
     /// Adds a manifest, at which a group is at the start of the first partition.
-    fn with_point(mut self, time_ms: i64, partitions: &[Offsets]) -> Bucket {
+    pub(super) fn with_point(mut self, time_ms: i64, partitions: &[Offsets]) -> Bucket {
         let entry = |&[start_offset, stable_offset, end_offset]: &Offsets| ManifestPartition {
             start_offset,
             stable_offset,
@@ -28,6 +28,7 @@ impl Bucket {
             uploaded_end: 0,
             is_uploaded: true,
             is_confirmed: true,
+            history: None,
         };
         let mut catalog: TopicCatalog =
             decode_object(&self.0[&Layout("c").topic_catalog()]).unwrap();
@@ -48,7 +49,7 @@ impl Bucket {
     }
 
     /// The committed offsets of each partition, or the error. Resuming must give the same batches.
-    fn until(&self, until_ms: i64) -> Result<Vec<Vec<i64>>, String> {
+    pub(super) fn until(&self, until_ms: i64) -> Result<Vec<Vec<i64>>, String> {
         let restore = || -> Result<_, ArchiveError> {
             let mut archive = Archive::open(Arc::new(self.clone()), "c")?;
             archive.go_back(until_ms)?;

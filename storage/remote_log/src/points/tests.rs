@@ -5,7 +5,12 @@ use std::cell::Cell;
 use futures_util::FutureExt;
 
 use super::*;
-use crate::{CatalogTopic, DeletedTopic, GenerationName, Source};
+use crate::{
+    BackupNote, Block, CatalogTopic, DeletedTopic, GenerationName, History, SegmentIndex,
+    SegmentName, Source, encode_object,
+};
+
+mod forks;
 
 const TOPIC: TopicId = [1; 16];
 
@@ -16,8 +21,11 @@ type Objects = Vec<(String, u64)>;
 struct Store {
     manifests: Vec<Manifest>,
     objects: Objects,
-    compacted_ends: BTreeMap<SegmentName, i64>,
-    note_reads: Cell<usize>,
+    /// The contents of `objects`.
+    contents: BTreeMap<String, Bytes>,
+    /// The sequence of the last manifest before each takeover.
+    takeovers: Vec<u64>,
+    reads: Cell<usize>,
 }
 
 impl PointStore for Store {
@@ -31,10 +39,17 @@ impl PointStore for Store {
         Ok(Holdings::parse(dir, &self.objects))
     }
 
-    async fn note(&self, _: &str, segment: SegmentName) -> Result<Option<BackupNote>, ()> {
-        self.note_reads.set(self.note_reads.get() + 1);
-        let compacted_end = self.compacted_ends[&segment];
-        Ok(Some(BackupNote { compacted_end, ..BackupNote::default() }))
+    async fn read<T>(
+        &self,
+        key: &str,
+        range: Option<Range<u64>>,
+        decode: impl Fn(Bytes) -> Option<T>,
+    ) -> Result<Option<T>, ()> {
+        self.reads.set(self.reads.get() + 1);
+        let dir = Layout("c").partition(TOPIC, 0);
+        let Some(bytes) = self.contents.get(&key[dir.len() + 1..]) else { return Ok(None) };
+        let range = range.map_or(0..bytes.len(), |it| it.start as usize..it.end as usize);
+        Ok(decode(bytes.slice(range)))
     }
 }
 
@@ -75,14 +90,19 @@ impl Store {
         let dir = number.map_or(name.to_string(), |it| name.dir(&generation(it).to_string()));
         self.objects
             .extend(["00000.log", "00001.log", "index"].map(|it| (format!("{dir}/{it}"), 1)));
-        self.compacted_ends.insert(name, compacted_end);
+        let note = BackupNote { compacted_end, ..BackupNote::default() };
+        self.contents
+            .insert(format!("{dir}/index"), encode_object(&(SegmentIndex::new(name), note)));
         dir
     }
 
     fn verdicts(&self) -> String {
         let name = |sequence| ManifestName { sequence, time_ms: 0, id: 0, is_requested: false };
         let names = Vec::from_iter((0..self.manifests.len() as u64).map(name));
-        let points = check_points(self, Layout("c"), &names).now_or_never().unwrap().unwrap();
+        let marker = |sequence: &u64| (format!("{}.kept/exists", name(*sequence)), 0);
+        let listing = ManifestListing::parse(&Vec::from_iter(self.takeovers.iter().map(marker)));
+        let points = check_points(self, Layout("c"), &listing, &names);
+        let points = points.now_or_never().unwrap().unwrap();
         let word = |it: &CheckedPoint| match (it.lost.contains("t"), it.pending.contains("t")) {
             (false, false) => "complete",
             (false, true) => "pending",
@@ -116,8 +136,9 @@ fn a_compacted_point_needs_a_generation_that_was_read_before_its_keys_were_repla
     store.upload(Some(1), 10..20, 20);
     store.upload(Some(2), 0..30, 30);
     assert_eq!(store.verdicts(), "complete complete lost complete lost complete");
-    let mut holdings = Holdings::parse(String::new(), &store.objects);
-    let source = holdings.source_of(&store, &(0..20)).now_or_never().unwrap();
+    let mut holdings = Holdings::parse(Layout("c").partition(TOPIC, 0), &store.objects);
+    let records = PointRecords { offsets: 0..20, history: None, takeovers: 0, is_cut_back: false };
+    let source = holdings.source_of(&store, &records).now_or_never().unwrap();
     assert_eq!(source, Ok(Some(Source::Generation(generation(1)))));
 }
 
@@ -125,7 +146,7 @@ fn a_compacted_point_needs_a_generation_that_was_read_before_its_keys_were_repla
 fn one_note_serves_all_points_of_a_generation_without_compaction() {
     let mut store = Store::with_points(&Vec::from_iter((1..=50).map(|end| (0, end))));
     (0..50).for_each(|base| _ = store.upload(Some(1), base..base + 1, 0));
-    assert_eq!((store.verdicts(), store.note_reads.get()), (["complete"; 50].join(" "), 1));
+    assert_eq!((store.verdicts(), store.reads.get()), (["complete"; 50].join(" "), 1));
 }
 
 #[test]

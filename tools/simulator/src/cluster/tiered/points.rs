@@ -10,7 +10,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use remote_archive::{Archive, ArchiveError, PointInTime, RestoredGroups};
-use remote_log::{Layout, Manifest, ManifestName, ManifestPartition, decode_object};
+use remote_log::{Layout, Manifest, ManifestName, ManifestPartition};
 use runtime::task::{Class, Task, spawn};
 use runtime::time::{sleep, timeout, wall_clock_ms};
 
@@ -154,8 +154,8 @@ impl Points {
     ) -> Result<Partitions, String> {
         let mut archive = restore::open(objects).expect("it has listed the point");
         let key = name.key(Layout(archive.directory()));
-        let point: Manifest = decode_object(&objects[&key]).expect("no fault hits a manifest");
-        let (names, newest) = (&archive.manifests.names, archive.manifests.newest.clone());
+        let point = Manifest::decode(&objects[&key]).expect("no fault hits a manifest");
+        let (names, newest) = (archive.manifests.all_names(), archive.manifests.newest.clone());
         // A time names only one point.
         if names.iter().any(|it| it.time_ms == name.time_ms && *it != name) {
             return Ok(Partitions::new());

@@ -93,7 +93,8 @@ impl Cut {
 }
 
 fn nearest_points(archive: &Archive, until_ms: i64) -> Option<String> {
-    let times = || archive.manifests.names.iter().map(|it| it.time_ms);
+    let names = archive.manifests.all_names();
+    let times = || names.iter().map(|it| it.time_ms);
     let before = times().filter(|it| *it < until_ms).max();
     let after = times().filter(|it| *it > until_ms).min();
     let options =
