@@ -69,7 +69,7 @@ pub enum Feature {
     Rollback,
     /// With `tiered` or `rollback`: the other topics are backed up, and restored at the end
     Backup,
-    /// With `tiered` and `backup`: listed restore points are restored during the faults
+    /// With `tiered` and `backup`: restore points are restored during faults; with `rollback`, after forks
     RestorePoints,
     /// Most nodes have `millrace.tuning=latency`, with its short election timeout
     LatencyTuning,

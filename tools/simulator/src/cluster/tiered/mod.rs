@@ -7,6 +7,7 @@ pub mod backup;
 mod contents;
 mod damage;
 mod dated_topics;
+mod forks;
 mod grace;
 pub mod group_offsets;
 mod low_space;

@@ -7,6 +7,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use runtime::time::sleep;
 
+use super::forks::{self, Fork};
 use super::site::{Site, Written};
 use super::store::{Store, Weather};
 use super::workload::{EARLIEST_LOCAL, LATEST_TIERED};
@@ -45,10 +46,14 @@ pub async fn go_back_in_time(cluster: &Cluster) -> Result<(), String> {
             super::low_space::fill_a_drive(&original, cluster.below(3) as usize).await
         }
     }?;
+    original.kill().await;
+    if cluster.has(Feature::RestorePoints) {
+        cluster.mark("restore points were checked after their offsets were used again");
+        forks::run(&cluster.world, Fork::ALL[cluster.plan.choice("fork", 3) as usize]).await?;
+    }
     if cluster.plan.choice("grace period", 4) > 0 {
         return Ok(());
     }
-    original.kill().await;
     let trimmed =
         Site::new(&cluster.world, original.nodes.len(), Store::default(), TASK_INTERVALS[0]);
     trimmed.start();

@@ -8,7 +8,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use millrace::node::NodeContext;
-use protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
+use protocol::messages::create_topics_request::{
+    CreatableReplicaAssignment, CreatableTopic, CreatableTopicConfig,
+};
 use protocol::messages::delete_records_request::{DeleteRecordsPartition, DeleteRecordsTopic};
 use protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use protocol::messages::incremental_alter_configs_request::{
@@ -35,6 +37,8 @@ const TIMEOUT: Duration = Duration::from_secs(90);
 /// The size of a batch's header, which its records follow.
 const BATCH_HEADER_BYTES: usize = 61;
 const TOPIC_RESOURCE: i8 = 2;
+/// Only so many nodes, the first ones, have replicas.
+pub const REPLICAS_MAX: usize = 3;
 
 /// The records of each acknowledged batch of a topic, by offset.
 pub type Written = BTreeMap<i64, Vec<u8>>;
@@ -42,13 +46,13 @@ pub type Written = BTreeMap<i64, Vec<u8>>;
 pub struct Site {
     world: World,
     pub nodes: Vec<NodeHandle>,
-    contexts: RefCell<Vec<Arc<NodeContext>>>,
+    contexts: RefCell<BTreeMap<usize, Arc<NodeContext>>>,
     pub store: Store,
     task_interval: Duration,
 }
 
 impl Site {
-    /// One standalone node, or a cluster. Every topic has one partition, with a replica on each node.
+    /// One standalone node, or a cluster. Every topic has one partition.
     pub fn new(world: &World, nodes: usize, store: Store, task_interval: Duration) -> Site {
         let add =
             |_| world.add_node(&format!("site{}", world.nodes().len()), DiskFaults::default());
@@ -57,12 +61,15 @@ impl Site {
     }
 
     pub fn start(&self) {
-        let start = |(index, node): (usize, &NodeHandle)| {
-            let shards = 1 + self.world.random_below(2) as usize;
-            let (text, store) = (self.properties(index, shards), Arc::new(self.store.clone()));
-            crate::incarnation::start_with(node, &text, shards, Some(store), |_| ())
-        };
-        self.contexts.replace(self.nodes.iter().enumerate().map(start).collect());
+        (0..self.nodes.len()).for_each(|index| self.start_node(index));
+    }
+
+    pub fn start_node(&self, index: usize) {
+        let shards = 1 + self.world.random_below(2) as usize;
+        let (text, store) = (self.properties(index, shards), Arc::new(self.store.clone()));
+        let context =
+            crate::incarnation::start_with(&self.nodes[index], &text, shards, Some(store), |_| ());
+        self.contexts.borrow_mut().insert(index, context);
     }
 
     fn properties(&self, index: usize, shards: usize) -> String {
@@ -109,12 +116,15 @@ impl Site {
 
     /// Whether some node rejects produce for lack of space.
     pub fn has_full_disk(&self) -> bool {
-        self.contexts.borrow().iter().any(|it| it.metrics.shards[0].disk_full.get() > 0)
+        self.contexts.borrow().values().any(|it| it.metrics.shards[0].disk_full.get() > 0)
     }
 
     /// Whether some node reports a problem of this kind.
     pub fn reports(&self, kind: &str) -> bool {
-        self.contexts.borrow().iter().any(|it| it.problems.list().iter().any(|it| it.kind == kind))
+        self.contexts
+            .borrow()
+            .values()
+            .any(|it| it.problems.list().iter().any(|it| it.kind == kind))
     }
 
     pub async fn wait_until(&self, what: &str, is_met: impl Fn() -> bool) -> Result<(), String> {
@@ -127,7 +137,7 @@ impl Site {
     }
 
     /// Sends a request to random nodes until `accept` takes a response.
-    async fn until<R: ApiRequest, T>(
+    pub async fn until<R: ApiRequest, T>(
         &self,
         what: &str,
         request: &R,
@@ -164,11 +174,19 @@ impl Site {
         let config = |&(name, value): &(&str, &str)| {
             CreatableTopicConfig::default().with_name(text(name)).with_value(Some(text(value)))
         };
-        let requested = CreatableTopic::default()
+        let mut requested = CreatableTopic::default()
             .with_name(topic_name(topic))
             .with_num_partitions(1)
             .with_replication_factor(self.nodes.len() as i16)
             .with_configs(configs.iter().map(config).collect());
+        if self.nodes.len() > REPLICAS_MAX {
+            let replicas = (1..=REPLICAS_MAX as i32).map(BrokerId).collect();
+            let assignment = CreatableReplicaAssignment::default().with_broker_ids(replicas);
+            requested = requested
+                .with_num_partitions(-1)
+                .with_replication_factor(-1)
+                .with_assignments(vec![assignment]);
+        }
         let request =
             CreateTopicsRequest::default().with_topics(vec![requested]).with_timeout_ms(10_000);
         let done = [0, ErrorCode::TopicAlreadyExists.code()];
