@@ -102,15 +102,11 @@ pub fn takeover(image: &Image, lost: &BTreeSet<NodeId>, voter: NodeId) -> Vec<Me
     }
     let next = image.next_producer_id.saturating_add_unsigned(skipped(lost));
     records.push(MetadataRecord::ProducerIds { next });
-    if let Some(ownership) = image.remote_ownership.as_ref().filter(|_| !lost.is_empty()) {
-        let ownership = Ownership { replaces: vec![ownership.claim], ..ownership.clone() };
-        records.push(MetadataRecord::Remote(RemoteRecord::Ownership(ownership)));
-    }
     records
 }
 
 /// Whether the quorum was rebuilt since this claim to the object store, so that the lost nodes may
-/// have made later ones. [`takeover`] records that as a claim that replaces itself, which every
+/// have made later ones. [`rebuilt`] records that as a claim that replaces itself, which every
 /// format version can store. The next claim ends it.
 pub fn may_have_lost_claims(ownership: &Ownership) -> bool {
     ownership.replaces == [ownership.claim]
@@ -127,6 +123,11 @@ pub fn rebuilt(image: &Image, lost: &BTreeSet<NodeId>, voter: NodeId, voter_coun
     }
     let fenced = image.nodes.keys().filter(|it| !lost.contains(it) && !image.is_live(**it));
     records.extend(fenced.map(|&node| MetadataRecord::Unfence { node }));
+    // Not part of a takeover: `millrace recover` also turns a disk snapshot into a cluster.
+    if let Some(ownership) = &image.remote_ownership {
+        let ownership = Ownership { replaces: vec![ownership.claim], ..ownership.clone() };
+        records.push(MetadataRecord::Remote(RemoteRecord::Ownership(ownership)));
+    }
     let mut image = image.clone();
     image.index += skipped(lost);
     image.apply_all(&records).expect("the records were made for this image");
@@ -184,6 +185,9 @@ mod tests {
         let after = rebuilt(&before, &nodes(&[1, 2]), NodeId(3), 3).remote_ownership.unwrap();
         assert!(may_have_lost_claims(&after));
         assert!(!may_have_lost_claims(&Ownership::after(Some(&after), vec![after.claim], 2)));
+
+        let offline = takeover(&before, &nodes(&[1, 2]), NodeId(3));
+        assert!(!offline.iter().any(|it| matches!(it, MetadataRecord::Remote(_))));
     }
 
     #[test]

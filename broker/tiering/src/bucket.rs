@@ -183,10 +183,15 @@ impl Bucket {
         self.delete_dir(&Layout::marker(dir)).await
     }
 
-    async fn create_dir(&self, dir: &str) -> Result<(), StoreError> {
+    /// Writes an object that harms no owner of the directory, which may be another history.
+    pub async fn put_unconfirmed(&self, key: &str, bytes: Bytes) -> Result<(), StoreError> {
         self.verify_identity().await?;
-        let key = Layout::placeholder(dir);
-        self.request("write", &key, |store| store.put(&key, vec![Bytes::new()])).await
+        self.request("write", key, |store| store.put(key, vec![bytes])).await
+    }
+
+    /// Makes a directory exist, likewise.
+    pub async fn create_dir(&self, dir: &str) -> Result<(), StoreError> {
+        self.put_unconfirmed(&Layout::placeholder(dir), Bytes::new()).await
     }
 
     async fn delete_dir(&self, dir: &str) -> Result<(), StoreError> {

@@ -23,7 +23,7 @@ use std::rc::Rc;
 use context::{Images, ShardContext};
 use metadata::FormatVersion;
 use partition::PartitionState;
-use remote_log::{GenerationName, Layout, RemoteSegment, SegmentName, StoreError};
+use remote_log::{GenerationName, InventoryName, Layout, RemoteSegment, SegmentName, StoreError};
 use replica::{Partition, PartitionReader, Partitions, Raft};
 use runtime::time::Instant;
 use runtime::{Mutant, task};
@@ -34,6 +34,7 @@ use crate::changes::Changes;
 use crate::duplicate::OwnRecords;
 use crate::findings::{Finding, Findings};
 use crate::grace::Horizon;
+use crate::inventory::record_inventory;
 use crate::reindex::Reindexer;
 use crate::release::Releaser;
 use crate::schedule::Schedule;
@@ -130,6 +131,8 @@ impl Collector {
         let horizon = self.schedule.backup(partition.id, leader_epoch, |it| it.grace.effective());
         let mut retained_ends = Vec::new();
         let is_taken_over = names.iter().any(|it| Layout::keeps_unlisted(it));
+        // A takeover has written its own.
+        let mut has_inventory = is_taken_over;
         for &name in present.iter().filter(|_| !Mutant::RemoteOrphansStay.is_on()) {
             task::yield_if_needed().await;
             if !partition.leads_in(leader_epoch) {
@@ -167,7 +170,14 @@ impl Collector {
                 }
                 Ok(false) => {
                     unknown.push(name);
-                    bucket.keep(&name.dir(dir)).await
+                    let mark = async {
+                        if !has_inventory {
+                            record_inventory(bucket, dir, None).await?;
+                            has_inventory = true;
+                        }
+                        bucket.keep(&name.dir(dir)).await
+                    };
+                    mark.await
                 }
                 Err(error) => Err(error),
             };
@@ -218,6 +228,7 @@ impl Collector {
         bucket.delete_dirs(&garbage).await?;
         self.shard.metrics.remote_deleted_segments.add(garbage.len() as u64);
         let mut needless = Vec::from_iter(marked.iter().map(|name| Layout::marker(&name.dir(dir))));
+        needless.extend(needless_inventories(&names).map(|it| it.dir(dir)));
         if is_taken_over && outcome.is_ok() {
             needless.push(Layout::marker(&Layout::unlisted(dir)));
         }
@@ -305,6 +316,14 @@ impl Collector {
         }
         Ok(())
     }
+}
+
+/// The inventories among the entries of a partition's directory, once that has no upload.
+fn needless_inventories(names: &[String]) -> impl Iterator<Item = InventoryName> {
+    let is_upload =
+        |it: &String| SegmentName::parse(it).is_some() || GenerationName::parse(it).is_some();
+    let is_empty = !names.iter().any(is_upload);
+    names.iter().filter(move |_| is_empty).filter_map(|it| InventoryName::parse(it))
 }
 
 /// The listed segments whose parts have their full size in the store. Reads rebuild a lost index.

@@ -29,6 +29,7 @@
 //! | `limits.rs`, `window.rs` | memory and rates; adapts the bytes in flight to the store's speed |
 //! | `reindex.rs` | rebuilds an index whose object is missing or corrupt |
 //! | `collect.rs`, `duplicate.rs` | delete expired segments and orphans from the bucket |
+//! | `inventory.rs` | records the uploads of a history that is abandoned |
 //! | `grace.rs`, `purge.rs` | keep obsolete objects for the restore points; erase them on request |
 //! | `release.rs` | gives up local copies, and repeats uploads that the store has lost |
 //! | `low_space.rs`, `headroom.rs` | request early releases for a drive that is nearly full |
@@ -56,6 +57,7 @@ mod duplicate;
 mod findings;
 mod grace;
 mod headroom;
+mod inventory;
 mod limits;
 mod loader;
 mod lookup;

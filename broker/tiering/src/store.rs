@@ -82,7 +82,12 @@ impl Store {
     /// Ends the probation. Records are deleted from the bucket only after the delay.
     pub fn admit(&self, deletion_delay: Duration) {
         self.health.is_on_probation.set(false);
-        self.health.deletes_from.set(Some(Instant::now() + deletion_delay));
+        self.defer_deletions(deletion_delay);
+    }
+
+    /// Keeps obsolete records in the bucket for this long from now.
+    pub fn defer_deletions(&self, delay: Duration) {
+        self.health.deletes_from.set(Some(Instant::now() + delay));
     }
 
     /// See [`Store::begin_probation`].

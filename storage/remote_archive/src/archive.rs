@@ -17,7 +17,7 @@ use remote_log::{
 use runtime::Mutant;
 
 use crate::chain::Chain;
-use crate::forks::{fork_in, kept_uploads};
+use crate::forks::{PointUploads, fork_in};
 use crate::manifests::Manifests;
 use crate::objects::{ArchiveError, decode, get_all, list};
 use crate::partition::ArchivedPartition;
@@ -264,16 +264,15 @@ impl Archive {
             let (own, unknown) = split_by_marker(&names);
             let (own_backups, unknown_backups) = GenerationName::split_by_marker(&names);
             let point = self.point((topic.id, index));
-            let kept = match point {
-                Some(point) => kept_uploads(&self.manifests, &dir, &names, &point.records())?,
-                None => None,
+            let PointUploads { abandoned, is_same_era } = match point {
+                Some(it) => PointUploads::choose(&self.manifests, &dir, &names, &it.records())?,
+                None => PointUploads::default(),
             };
-            let is_kept = kept.is_some() || names.iter().any(|it| Layout::keeps_unlisted(it));
-            let unknown_segments = match self.reads_unknown || kept.is_some() {
+            let unknown_segments = match self.reads_unknown || abandoned.is_some() {
                 true => 0,
                 false => unknown.len() + unknown_backups.len(),
             };
-            let (segments, generations) = kept.unwrap_or(
+            let (segments, generations) = abandoned.unwrap_or(
                 match self.reads_unknown && !self.unknown_topics.contains(&topic.id) {
                     true => (unknown, unknown_backups),
                     false => (own, own_backups),
@@ -322,7 +321,7 @@ impl Archive {
                 first_timestamp_ms,
             };
             let end = if self.is_at_point() { reported.end } else { i64::MAX };
-            self.end_at_point(&mut partition, is_kept)?;
+            self.end_at_point(&mut partition, is_same_era)?;
             self.skip_known_losses(&partition, reported.start..end).map(|()| partition)
         };
         (0..topic.partitions).map(partition).collect()
@@ -357,15 +356,14 @@ impl Archive {
     }
 
     /// Gives a partition the offsets of the restore point. All that an uploaded one lacks is a loss.
-    /// `is_kept` says that its uploads have a marker.
     fn end_at_point(
         &self,
         partition: &mut ArchivedPartition,
-        is_kept: bool,
+        is_same_era: bool,
     ) -> Result<(), ArchiveError> {
         let Some(point @ PartitionPoint { then, .. }) = partition.point else { return Ok(()) };
         let end = then.end_offset;
-        let fork = fork_in(&self.manifests, &partition.chain, &point.records(), is_kept)?;
+        let fork = fork_in(&self.manifests, &partition.chain, &point.records(), is_same_era)?;
         let own_end = fork.unwrap_or(end);
         partition.start_offset = partition.start_offset.min(end);
         partition.end_at(partition.end_offset.min(own_end.max(partition.start_offset)));

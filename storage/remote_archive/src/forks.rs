@@ -1,7 +1,8 @@
 //! Keeps a restore within the history of its restore point.
 
 use remote_log::{
-    GenerationName, History, Layout, ObjectStore, PointRecords, PointStore, SegmentName,
+    GenerationName, History, InventoryName, Layout, ObjectStore, PointRecords, PointStore,
+    SegmentName,
 };
 
 use crate::chain::Chain;
@@ -10,36 +11,51 @@ use crate::objects::{ArchiveError, block_on};
 use crate::pieces::index_of;
 use crate::points::Reads;
 
-/// The remote segments and the generations that a restore may read.
-pub(crate) type UploadNames = (Vec<SegmentName>, Vec<GenerationName>);
+/// The uploads from which a restore point is read.
+#[derive(Default)]
+pub(crate) struct PointUploads {
+    /// The remote segments and the generations of an abandoned history; `None` for the present one.
+    pub abandoned: Option<(Vec<SegmentName>, Vec<GenerationName>)>,
+    pub is_same_era: bool,
+}
 
-/// The uploads with a marker that have a point's records, if the point is to be read from such.
-/// `names` are the entries of the partition's `dir`.
-pub(crate) fn kept_uploads(
-    manifests: &Manifests,
-    dir: &str,
-    names: &[String],
-    records: &PointRecords,
-) -> Result<Option<UploadNames>, ArchiveError> {
-    if !names.iter().any(|it| Layout::kept_by(it).is_some()) {
-        return Ok(None);
+impl PointUploads {
+    /// Chooses as the list of points does. If no history has all of the point's records, its own era
+    /// may have some. `names` are the entries of the partition's `dir`.
+    pub fn choose(
+        manifests: &Manifests,
+        dir: &str,
+        names: &[String],
+        records: &PointRecords,
+    ) -> Result<PointUploads, ArchiveError> {
+        let is_taken_over = names.iter().any(|it| Layout::keeps_unlisted(it));
+        let is_same_era = records.shares_era_with(None) && !is_taken_over;
+        let present = PointUploads { abandoned: None, is_same_era };
+        if !names.iter().any(|it| InventoryName::parse(it).is_some()) {
+            return Ok(present);
+        }
+
+        let reads = Reads(manifests);
+        let mut holdings = block_on(reads.holdings(dir.to_owned()))?;
+        let view = match block_on(holdings.view_of(&reads, records))? {
+            Some(view) => view,
+            None => block_on(holdings.era_of(&reads, records))?,
+        };
+        if view.inventory.is_none() {
+            return Ok(present);
+        }
+        let is_same_era = records.shares_era_with(view.inventory);
+        Ok(PointUploads { abandoned: Some(view.names()), is_same_era })
     }
-    let reads = Reads(manifests);
-    let mut holdings = block_on(reads.holdings(dir.to_owned()))?;
-    let source = block_on(holdings.source_of(&reads, records))?;
-    Ok(source.filter(|it| it.is_kept()).map(|source| match source.generation() {
-        Some(name) => (Vec::new(), vec![name]),
-        None => (holdings.segments(source).to_vec(), Vec::new()),
-    }))
 }
 
 /// `None` if the records of `chain` are the point's own. Otherwise the offset from which they are
-/// known to be later ones, or the point's end. `is_kept` says that the chain's uploads have a marker.
+/// known to be later ones, or the point's end.
 pub(crate) fn fork_in(
     manifests: &Manifests,
     chain: &Chain,
     records: &PointRecords,
-    is_kept: bool,
+    is_same_era: bool,
 ) -> Result<Option<i64>, ArchiveError> {
     let end = records.offsets.end;
     if records.offsets.is_empty() {
@@ -48,12 +64,12 @@ pub(crate) fn fork_in(
     let is_foreign = match chain.runs.iter().find(|it| it.offsets.contains(&(end - 1))) {
         Some(last) => {
             let reads = Reads(manifests);
-            if block_on(records.match_upload(&reads, &last.dir, last.name, is_kept))? {
+            if block_on(records.match_upload(&reads, &last.dir, last.name, is_same_era))? {
                 return Ok(None);
             }
             true
         }
-        None => records.precedes_fork(),
+        None => records.is_cut_back || !is_same_era,
     };
     let later = match records.history {
         Some(history) => first_after(&*manifests.store, chain, history, end)?,

@@ -17,10 +17,10 @@ pub(crate) enum Past {
     Point {
         /// The first manifest that is [`SKEW_MS_MAX`] later.
         horizon: Option<Manifest>,
-        /// The partitions that had a lower end before the next takeover.
+        /// The partitions that had a lower end later in the point's era.
         cut_back: BTreeSet<(TopicId, i32)>,
-        /// The number of takeovers since.
-        takeovers: usize,
+        /// See [`PointRecords::fork`].
+        fork: Option<u64>,
     },
     /// Any other time.
     Time {
@@ -37,14 +37,14 @@ pub(crate) struct PartitionPoint {
     /// No transaction that was decided at the point has records from this offset on.
     pub horizon: i64,
     is_cut_back: bool,
-    takeovers: usize,
+    fork: Option<u64>,
 }
 
 impl PartitionPoint {
     pub fn records(&self) -> PointRecords {
-        let PartitionPoint { then, is_cut_back, takeovers, .. } = *self;
+        let PartitionPoint { then, is_cut_back, fork, .. } = *self;
         let offsets = then.start_offset..then.end_offset;
-        PointRecords { offsets, history: then.history, takeovers, is_cut_back }
+        PointRecords { offsets, history: then.history, fork, is_cut_back }
     }
 }
 
@@ -84,8 +84,10 @@ impl Past {
         point: &Manifest,
     ) -> Result<Past, ArchiveError> {
         let (mut horizon, mut cut_back) = (None, BTreeSet::new());
+        let fork = manifests.listing.fork_after(name);
+        let era = own.iter().filter(|it| manifests.listing.fork_after(**it) == fork);
         // A manifest of the same sequence was written at the same time, and may have older reports.
-        for &later in own.iter().filter(|it| it.sequence > name.sequence) {
+        for &later in era.filter(|it| it.sequence > name.sequence) {
             let Some(manifest) = read_if_valid(manifests, later)? else { continue };
             for (topic, index, now) in manifest.all_partitions().filter(|it| it.2.is_confirmed) {
                 if point.partition(topic, index).is_some_and(|it| now.end_offset < it.end_offset) {
@@ -96,16 +98,16 @@ impl Past {
                 horizon.get_or_insert(manifest);
             }
         }
-        Ok(Past::Point { horizon, cut_back, takeovers: manifests.listing.takeovers_after(name) })
+        Ok(Past::Point { horizon, cut_back, fork })
     }
 
     /// `newest` is the partition's entry in the newest manifest.
     pub fn point(&self, at: (TopicId, i32), newest: ManifestPartition) -> Option<PartitionPoint> {
-        let Past::Point { horizon, cut_back, takeovers } = self else { return None };
+        let Past::Point { horizon, cut_back, fork } = self else { return None };
         let later = horizon.as_ref().and_then(|it| it.partition(at.0, at.1));
         let horizon = later.filter(|it| it.is_confirmed).map_or(i64::MAX, |it| it.end_offset);
         let is_cut_back = cut_back.contains(&at);
-        Some(PartitionPoint { then: newest, horizon, is_cut_back, takeovers: *takeovers })
+        Some(PartitionPoint { then: newest, horizon, is_cut_back, fork: *fork })
     }
 }
 

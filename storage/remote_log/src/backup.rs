@@ -16,7 +16,7 @@ use crate::segment::SegmentName;
 const PREFIX: &str = "backup-";
 
 /// Names a generation within its partition's directory. A greater one replaces a lesser one.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct GenerationName {
     /// One more than that of the generation that it replaces.
     pub number: u64,

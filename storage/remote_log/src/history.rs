@@ -2,8 +2,11 @@
 //!
 //! After an unclean election, a recovery or a start from a disk snapshot, other records take the same
 //! offsets. Two logs with the same batch at one offset have the same records before it, so a point
-//! names its last batch. The leader epoch is enough within one history of the cluster. A disk snapshot
-//! repeats epochs, so wherever the store shows a fork, the batch's checksum must match too.
+//! names its last batch.
+//!
+//! An *era* ends where the cluster forks from the owner of its directory. Leader epochs are unique
+//! within an era, so the epoch identifies the batch among the uploads of the point's own era, which an
+//! inventory names (`inventory.rs`). Any other upload must also have the batch's checksum.
 
 use std::ops::Range;
 
@@ -12,6 +15,7 @@ use record::BatchHeader;
 use serde::{Deserialize, Deserializer, Serialize};
 
 use crate::index::SegmentIndex;
+use crate::inventory::InventoryName;
 use crate::outcomes::Outcomes;
 use crate::points::PointStore;
 use crate::rebuild::{IndexRebuild, Part};
@@ -50,35 +54,43 @@ pub struct PointRecords {
     pub offsets: Range<i64>,
     /// `None` in a point of a release before 0.6.
     pub history: Option<History>,
-    /// The number of takeovers after the point.
-    pub takeovers: usize,
-    /// A later point before the next takeover has a lower end offset.
+    /// The sequence of the last manifest of the point's era; `None` in the present era.
+    pub fork: Option<u64>,
+    /// A later point of the same era has a lower end offset.
     pub is_cut_back: bool,
 }
 
 impl PointRecords {
     /// Whether later manifests show that the cluster has left the point's history.
     pub fn precedes_fork(&self) -> bool {
-        self.takeovers > 0 || self.is_cut_back
+        self.fork.is_some() || self.is_cut_back
+    }
+
+    /// Whether an inventory, or else the uploads without a marker, are known to be of the point's era.
+    pub fn shares_era_with(&self, inventory: Option<InventoryName>) -> bool {
+        inventory == self.fork.map(InventoryName::Fork)
+    }
+
+    /// A log that was cut back may come from a disk snapshot that ownership has missed.
+    pub(crate) fn trusts_epoch(&self, is_same_era: bool) -> bool {
+        is_same_era && !self.is_cut_back
     }
 
     /// Whether the upload `holder` in `dir`, which has the last offset, is of the point's history.
-    /// `is_kept` says that the upload has a marker. A point without a history takes any upload,
-    /// unless the store shows a fork.
     pub async fn match_upload<S: PointStore>(
         &self,
         store: &S,
         dir: &str,
         holder: SegmentName,
-        is_kept: bool,
+        is_same_era: bool,
     ) -> Result<bool, S::Error> {
-        let has_fork = is_kept || self.precedes_fork();
-        let Some(history) = self.history else { return Ok(!has_fork) };
-        // The upload may be an abandoned history's, and nothing would show a repeated epoch.
-        if is_kept && !self.precedes_fork() && history.checksum.is_none() {
-            return Ok(false);
+        let is_strict = !self.trusts_epoch(is_same_era);
+        match self.history {
+            Some(history) if !is_strict || history.checksum.is_some() => {
+                history.is_in(store, dir, holder, self.offsets.end, is_strict).await
+            }
+            Some(_) | None => Ok(!is_strict),
         }
-        history.is_in(store, dir, holder, self.offsets.end, has_fork).await
     }
 }
 

@@ -3,54 +3,40 @@
 //! What the leaders report would not do: it is older than the last deletion, and a full store takes
 //! no new report. A listing shows neither corrupt bytes nor the loss of a segment's last part.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
 use std::ops::Range;
 
 use bytes::Bytes;
 
 use crate::backup::{BackupNote, GenerationName};
+use crate::envelope::decode_object;
 use crate::history::{History, PointRecords};
-use crate::kept_chains::kept_chains;
-use crate::layout::Layout;
+use crate::inventory::{Inventory, InventoryName, Listing};
 use crate::points::PointStore;
 use crate::segment::SegmentName;
 
-/// Where a restore reads a partition.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Source {
-    /// The segments directly in the partition's directory.
-    Tier,
-    /// One generation of its backup.
-    Generation(GenerationName),
-    /// The remote segments of an abandoned history, named by the last of them.
-    KeptTier(SegmentName),
-    /// A generation with a marker.
-    KeptGeneration(GenerationName),
-}
-
-impl Source {
-    /// Whether the cluster has set it aside, so that only a restore point may read it.
-    pub fn is_kept(self) -> bool {
-        matches!(self, Source::KeptTier(_) | Source::KeptGeneration(_))
-    }
-
-    /// `None` for remote segments.
-    pub fn generation(self) -> Option<GenerationName> {
-        match self {
-            Source::Generation(name) | Source::KeptGeneration(name) => Some(name),
-            Source::Tier | Source::KeptTier(_) => None,
-        }
-    }
-}
-
-/// The uploads of one partition.
+/// The uploads of one partition, by history.
 #[derive(Debug, Default)]
 pub struct Holdings {
     dir: String,
-    sources: BTreeMap<Source, Uploads>,
+    listing: Listing,
+    /// The uploads without a marker.
+    present: View,
+    /// The inventories that were read. A corrupt one names no upload.
+    abandoned: BTreeMap<InventoryName, View>,
+}
+
+/// The uploads of one history.
+#[derive(Debug, Default)]
+pub struct View {
+    /// `None` for the history that the cluster continues.
+    pub inventory: Option<InventoryName>,
+    /// The remote segments, and each generation.
+    sources: BTreeMap<Option<GenerationName>, Uploads>,
     /// The remote segments that lack only their index. Most are interrupted uploads.
     unindexed: Vec<SegmentName>,
-    /// The greatest end of any upload without a marker.
+    /// The greatest end of any upload.
     end: i64,
 }
 
@@ -65,153 +51,147 @@ struct Uploads {
     ranges: Vec<Range<i64>>,
     /// [`BackupNote::compacted_end`](crate::BackupNote) by end offset, for the notes that were read.
     compacted_ends: BTreeMap<i64, i64>,
-    /// [`PointRecords::takeovers`] and the end offset of a point whose checksum has matched.
-    matched: Option<(usize, i64)>,
-}
-
-/// The objects of one upload.
-#[derive(Default)]
-struct Objects {
-    has_index: bool,
-    parts: u64,
-    last_part: u32,
-    lost: Option<Range<i64>>,
-}
-
-impl Objects {
-    fn add(&mut self, name: &str) {
-        self.has_index |= name == "index";
-        if let Some(part) = name.strip_suffix(".log").and_then(|it| it.parse().ok()) {
-            (self.parts, self.last_part) = (self.parts + 1, self.last_part.max(part));
-        }
-        let lost = SegmentName::parse_loss(name).into_iter().chain(self.lost.take());
-        self.lost = lost.reduce(|one, other| one.start.min(other.start)..one.end.max(other.end));
-    }
-
-    fn has_all_parts(&self) -> bool {
-        self.parts == u64::from(self.last_part) + 1
-    }
+    /// [`PointRecords::fork`] and the end offset of a point whose checksum has matched.
+    matched: Option<(Option<u64>, i64)>,
 }
 
 impl Holdings {
     /// Parses the objects below a partition's directory `dir`.
     pub fn parse(dir: String, objects: &[(String, u64)]) -> Holdings {
-        let entries = || objects.iter().filter_map(|(key, _)| key.split_once('/'));
-        let marked = BTreeSet::from_iter(entries().filter_map(|(entry, _)| Layout::kept_by(entry)));
-        // Until the leader has written its markers, any upload may be another history's.
-        let is_taken_over = entries().any(|(entry, _)| Layout::keeps_unlisted(entry));
-        let mut found = BTreeMap::<_, Objects>::new();
-        for (entry, rest) in entries() {
-            let generation = GenerationName::parse(entry);
-            let (segment, object) = match generation {
-                Some(_) => rest.split_once('/').unwrap_or_default(),
-                None => (entry, rest),
-            };
-            let Some(segment) = SegmentName::parse(segment) else { continue };
-            let source = match (generation, is_taken_over || marked.contains(entry)) {
-                (None, false) => Source::Tier,
-                (None, true) => Source::KeptTier(segment),
-                (Some(name), false) => Source::Generation(name),
-                (Some(name), true) => Source::KeptGeneration(name),
-            };
-            found.entry((source, segment)).or_default().add(object);
-        }
-        found.retain(|_, it| it.has_all_parts());
-
-        let mut holdings = Holdings { dir, ..Holdings::default() };
-        let mut kept = Vec::new();
-        for (&(source, name), objects) in &found {
-            if !objects.has_index {
-                if source == Source::Tier && objects.lost.is_none() {
-                    holdings.unindexed.push(name);
-                }
-            } else if source == Source::KeptTier(name) {
-                kept.push(name);
-            } else {
-                holdings.add(source, name, objects);
-            }
-        }
-        for chain in kept_chains(holdings.segments(Source::Tier), &kept) {
-            for &name in chain.iter().rev() {
-                let objects = found.get(&(Source::Tier, name));
-                let objects = objects.unwrap_or_else(|| &found[&(Source::KeptTier(name), name)]);
-                holdings.add(Source::KeptTier(chain[0]), name, objects);
-            }
-        }
-        holdings.sources.values_mut().for_each(Uploads::merge_ranges);
-        holdings
-    }
-
-    fn add(&mut self, source: Source, name: SegmentName, objects: &Objects) {
-        let uploads = self.sources.entry(source).or_default();
-        let lost = objects.lost.clone().unwrap_or(name.end_offset..name.end_offset);
-        uploads.segments.push(name);
-        uploads.ranges.extend([name.base_offset..lost.start, lost.end..name.end_offset]);
-        if !source.is_kept() {
-            self.end = self.end.max(name.end_offset);
-        }
-    }
-
-    /// The complete uploads of a source.
-    pub fn segments(&self, source: Source) -> &[SegmentName] {
-        self.sources.get(&source).map_or(&[], |it| &it.segments)
+        let listing = Listing::parse(objects);
+        let present = View::new(None, &listing.unmarked, &listing);
+        Holdings { dir, listing, present, abandoned: BTreeMap::new() }
     }
 
     /// Counts remote segments without an index for the offsets that a leader has `reported` as uploaded.
     /// Those uploads were finished, and a restore rebuilds the index.
     pub(crate) fn accept_unindexed(&mut self, reported: Range<i64>) {
-        let finished = self.unindexed.iter().filter(|it| it.end_offset <= reported.end);
-        let tier = self.sources.entry(Source::Tier).or_default();
+        let View { sources, unindexed, end, .. } = &mut self.present;
+        let finished = unindexed.iter().filter(|it| it.end_offset <= reported.end);
+        let tier = sources.entry(None).or_default();
         tier.unindexed.extend(finished.clone());
-        self.end = finished.clone().map(|it| it.end_offset).fold(self.end, i64::max);
+        *end = finished.clone().map(|it| it.end_offset).fold(*end, i64::max);
         tier.ranges.extend(finished.map(|it| it.base_offset.max(reported.start)..it.end_offset));
         tier.merge_ranges();
     }
 
-    /// The source that has a point's own records. Of several generations the oldest is taken, because
-    /// compaction has removed the least from it. Later points are to be asked for first.
-    pub async fn source_of<S: PointStore>(
+    /// The uploads of the point's own era, whether or not they have its records.
+    pub async fn era_of<S: PointStore>(
         &mut self,
         store: &S,
         records: &PointRecords,
-    ) -> Result<Option<Source>, S::Error> {
-        let mut sources = Vec::from_iter(self.sources.iter_mut());
-        sources.retain(|(_, it)| it.has(&records.offsets));
+    ) -> Result<&View, S::Error> {
+        let name = records.fork.map(InventoryName::Fork);
+        let name = name.filter(|it| self.listing.inventories.contains(it));
+        Ok(self.view(store, name).await?)
+    }
+
+    /// The history that has a point's own records. Later points are to be asked for first.
+    pub async fn view_of<S: PointStore>(
+        &mut self,
+        store: &S,
+        records: &PointRecords,
+    ) -> Result<Option<&View>, S::Error> {
+        let listing = &self.listing;
+        let mut names = vec![None];
+        if records.fork.is_some() || listing.unmarked.0.len() < listing.uploads.len() {
+            names.extend(listing.inventories.iter().copied().map(Some));
+        }
         // Only the point's own history has the markers of its open transactions.
-        sources.sort_by_key(|(source, _)| source.is_kept() != records.precedes_fork());
-        for (source, uploads) in sources {
-            let generation = source.generation();
-            let dir = generation.map_or_else(|| self.dir.clone(), |it| it.dir(&self.dir));
-            if generation.is_some()
-                && !uploads.has_all_keys(store, &dir, records.offsets.end).await?
-            {
-                continue;
-            }
-            if uploads.has_history(store, &dir, records, source.is_kept()).await? {
-                return Ok(Some(*source));
+        names.sort_by_key(|name| !records.shares_era_with(*name));
+
+        let dir = self.dir.clone();
+        for name in names {
+            if self.view(store, name).await?.has_point(store, &dir, records).await? {
+                return Ok(Some(self.view(store, name).await?));
             }
         }
         Ok(None)
+    }
+
+    /// Reads each inventory once.
+    async fn view<S: PointStore>(
+        &mut self,
+        store: &S,
+        name: Option<InventoryName>,
+    ) -> Result<&mut View, S::Error> {
+        let Some(name) = name else { return Ok(&mut self.present) };
+        match self.abandoned.entry(name) {
+            Entry::Occupied(known) => Ok(known.into_mut()),
+            Entry::Vacant(unknown) => {
+                let decode = |bytes: Bytes| decode_object::<Inventory>(&bytes).ok();
+                let inventory = store.read(&name.key(&self.dir), None, decode).await?;
+                let view = View::new(Some(name), &inventory.unwrap_or_default(), &self.listing);
+                Ok(unknown.insert(view))
+            }
+        }
     }
 
     /// Whether the uploads have yet to reach the end of `offsets`, and can do so without a gap in a
     /// log that starts at `log_start`.
     pub(crate) fn awaits(&self, offsets: &Range<i64>, log_start: i64) -> bool {
         let deleted = offsets.start..log_start;
-        self.end < offsets.end && (deleted.is_empty() || self.has(&deleted))
+        self.present.end < offsets.end && (deleted.is_empty() || self.present.has(&deleted))
     }
+}
 
-    /// Whether some source without a marker has these offsets, compacted or not.
-    fn has(&self, offsets: &Range<i64>) -> bool {
-        self.sources.iter().any(|(source, it)| !source.is_kept() && it.has(offsets))
-    }
-
-    /// Whether a restore from `source` can read on through these offsets.
-    pub(crate) fn continues(&self, source: Source, offsets: &Range<i64>) -> bool {
-        match source.is_kept() {
-            true => self.sources[&source].has(offsets),
-            false => self.has(offsets),
+impl View {
+    /// What is left of an inventory's uploads.
+    fn new(name: Option<InventoryName>, inventory: &Inventory, listing: &Listing) -> View {
+        let mut view = View { inventory: name, ..View::default() };
+        for upload @ &(generation, segment) in &inventory.0 {
+            let Some(objects) = listing.uploads.get(upload) else { continue };
+            if objects.has_index {
+                let uploads = view.sources.entry(generation).or_default();
+                let lost = objects.lost.clone().unwrap_or(segment.end_offset..segment.end_offset);
+                uploads.segments.push(segment);
+                uploads
+                    .ranges
+                    .extend([segment.base_offset..lost.start, lost.end..segment.end_offset]);
+                view.end = view.end.max(segment.end_offset);
+            } else if generation.is_none() && objects.lost.is_none() {
+                view.unindexed.push(segment);
+            }
         }
+        view.sources.values_mut().for_each(Uploads::merge_ranges);
+        view
+    }
+
+    /// Its remote segments, and its generations in order.
+    pub fn names(&self) -> (Vec<SegmentName>, Vec<GenerationName>) {
+        let tier = self.sources.get(&None).into_iter().flat_map(|it| &it.segments);
+        let segments = tier.chain(&self.unindexed).copied().collect();
+        (segments, self.sources.keys().copied().flatten().collect())
+    }
+
+    /// Whether some source has these offsets, compacted or not.
+    pub(crate) fn has(&self, offsets: &Range<i64>) -> bool {
+        self.sources.values().any(|it| it.has(offsets))
+    }
+
+    /// Whether some source has exactly the point's records.
+    async fn has_point<S: PointStore>(
+        &mut self,
+        store: &S,
+        partition: &str,
+        records: &PointRecords,
+    ) -> Result<bool, S::Error> {
+        let is_same_era = records.shares_era_with(self.inventory);
+        for (generation, uploads) in &mut self.sources {
+            if !uploads.has(&records.offsets) {
+                continue;
+            }
+            let dir = generation.map_or_else(|| partition.to_owned(), |it| it.dir(partition));
+            if generation.is_some()
+                && !uploads.has_all_keys(store, &dir, records.offsets.end).await?
+            {
+                continue;
+            }
+            if uploads.has_history(store, &dir, records, is_same_era).await? {
+                return Ok(true);
+            }
+        }
+        Ok(false)
     }
 }
 
@@ -263,28 +243,31 @@ impl Uploads {
         store: &S,
         dir: &str,
         records: &PointRecords,
-        is_kept: bool,
+        is_same_era: bool,
     ) -> Result<bool, S::Error> {
         let end = records.offsets.end;
         let holder = holder(&self.segments, end).or_else(|| holder(&self.unindexed, end));
         let Some(holder) = holder else { return Ok(false) };
 
-        // Epochs do not repeat between two takeovers, so one checksum vouches for all earlier points.
-        // Otherwise each point would cost a block. Compaction may have changed the earlier checksums.
-        let may_share = !records.is_cut_back && self.compacted_ends.values().all(|it| *it == 0);
-        let covers = |(takeovers, later)| takeovers == records.takeovers && end <= later;
+        if records.trusts_epoch(is_same_era) {
+            return records.match_upload(store, dir, holder, is_same_era).await;
+        }
+
+        // Epochs do not repeat within an era, so one checksum vouches for its earlier points too.
+        // Otherwise each point would cost a block.
+        let covers = |(fork, later)| fork == records.fork && end <= later;
         if let Some(history) = records.history.filter(|it| it.checksum.is_some())
-            && may_share
+            && !records.is_cut_back
             && self.matched.is_some_and(covers)
         {
             let epoch_only = History { checksum: None, ..history };
             return epoch_only.is_in(store, dir, holder, end, true).await;
         }
 
-        let matches = records.match_upload(store, dir, holder, is_kept).await?;
-        let has_checksum = records.history.is_some_and(|it| it.checksum.is_some());
-        if matches && may_share && has_checksum && (is_kept || records.precedes_fork()) {
-            self.matched = Some((records.takeovers, end));
+        let matches = records.match_upload(store, dir, holder, is_same_era).await?;
+        // A restore compares each point's own checksum, which compaction may have changed.
+        if matches && !records.is_cut_back && self.compacted_ends.values().all(|it| *it == 0) {
+            self.matched = Some((records.fork, end));
         }
         Ok(matches)
     }

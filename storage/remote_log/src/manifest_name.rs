@@ -8,6 +8,7 @@ use crate::layout::Layout;
 
 const OBJECT: &str = "manifest";
 const REQUESTED: &str = "-requested";
+const RECOVERED: &str = ".recovered";
 /// A replaced manifest stays this long, for an operator who has listed it.
 const AGE_MS_MIN: i64 = if cfg!(simulation) { 5_000 } else { 600_000 };
 const AGE_MS_MAX: i64 = 30 * 86_400_000;
@@ -46,6 +47,12 @@ impl ManifestName {
         format!("{}/{self}", layout.manifests())
     }
 
+    /// The directory that exists if this is the last manifest before a recovery replaced a claim.
+    /// Unlike the marker of a takeover, it leaves the earlier manifests to the recovered cluster.
+    pub fn recovery_marker(&self, layout: Layout<'_>) -> String {
+        format!("{}{RECOVERED}", self.dir(layout))
+    }
+
     /// The manifest's key.
     pub fn key(&self, layout: Layout<'_>) -> String {
         format!("{}/{OBJECT}", self.dir(layout))
@@ -66,6 +73,8 @@ pub struct ManifestListing {
     names: Vec<ManifestName>,
     /// The last manifest before each takeover, which has a marker. Oldest first.
     takeovers: Vec<ManifestName>,
+    /// The last manifest of each era, which a takeover or a recovery has ended. Oldest first.
+    forks: Vec<ManifestName>,
 }
 
 impl ManifestListing {
@@ -78,7 +87,12 @@ impl ManifestListing {
         let marked = keys().filter_map(|(dir, _)| ManifestName::parse(Layout::kept_by(dir)?));
         let mut takeovers = Vec::from_iter(marked);
         takeovers.sort_unstable();
-        ManifestListing { names, takeovers }
+
+        let recovered = keys().filter_map(|(dir, _)| dir.strip_suffix(RECOVERED));
+        let mut forks = Vec::from_iter(recovered.filter_map(ManifestName::parse));
+        forks.extend(&takeovers);
+        forks.sort_unstable();
+        ManifestListing { names, takeovers, forks }
     }
 
     /// The manifests of the history that wrote the newest one, oldest first. Another history had other
@@ -100,14 +114,19 @@ impl ManifestListing {
         &self.names[start..end]
     }
 
+    /// The sequence of the last manifest in the era of `name`, unless that is the present era.
+    pub fn fork_after(&self, name: ManifestName) -> Option<u64> {
+        self.forks.iter().find(|last| **last >= name).map(|last| last.sequence)
+    }
+
     /// The number of takeovers since `name` was written.
-    pub fn takeovers_after(&self, name: ManifestName) -> usize {
+    fn takeovers_after(&self, name: ManifestName) -> usize {
         self.takeovers.len() - self.takeovers.partition_point(|last| *last < name)
     }
 
     /// The sequence of the next manifest.
     pub fn next_sequence(&self) -> u64 {
-        let greatest = self.names.last().max(self.takeovers.last());
+        let greatest = self.names.last().max(self.forks.last());
         greatest.map_or(1, |it| it.sequence.saturating_add(1))
     }
 
@@ -199,7 +218,7 @@ mod tests {
     #[test]
     fn a_wrong_clock_makes_no_manifest_old_and_holds_none_back() {
         let names = vec![name(1, 10), name(2, 9_999), name(3, 20), name(4, 90), name(5, 0)];
-        let old = ManifestListing { names, takeovers: Vec::new() }.older_than(50, 100);
+        let old = ManifestListing { names, ..ManifestListing::default() }.older_than(50, 100);
         assert_eq!(old, [name(3, 20), name(1, 10)]);
     }
 
@@ -218,5 +237,18 @@ mod tests {
         assert_eq!((listing.names(), listing.history_of(other)), (&[own][..], &[other][..]));
         assert_eq!([other, own].map(|it| listing.takeovers_after(it)), [1, 0]);
         assert_eq!(ManifestListing::parse(&objects[1..2]).next_sequence(), 10);
+    }
+
+    #[test]
+    fn a_recovery_ends_an_era_and_keeps_its_manifests_in_the_history() {
+        let (lost, own) = (name(9, 7), name(10, 8));
+        let keys = [
+            format!("{lost}/manifest"),
+            format!("{lost}.recovered/exists"),
+            format!("{own}/manifest"),
+        ];
+        let listing = ManifestListing::parse(&keys.map(|key| (key, 0)));
+        assert_eq!(listing.names(), [lost, own]);
+        assert_eq!([lost, own].map(|it| listing.fork_after(it)), [Some(9), None]);
     }
 }

@@ -2,7 +2,8 @@
 //!
 //! A point is complete if the store has, for each partition that was tiered or backed up then, the
 //! records from its start offset to its end offset, and the markers of the transactions that were open.
-//! They must be of the point's own history (`history.rs`). Each manifest is read once, and each partition is listed once.
+//! They must be of the point's own history (`history.rs`). Each manifest is read once, and each
+//! partition is listed once.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -87,9 +88,9 @@ struct Later {
 /// What the points need of one partition. They are added from the newest to the oldest.
 struct Needs {
     topic: String,
-    /// The number of takeovers after the point that is being added.
-    takeovers: usize,
-    /// The manifests up to the next takeover, newest first.
+    /// The [`PointRecords::fork`] of the point that is being added.
+    fork: Option<u64>,
+    /// The later manifests of its era, newest first.
     later: Vec<Later>,
     /// Each with the positions of its points.
     ranges: Vec<(Need, Range<usize>)>,
@@ -97,13 +98,13 @@ struct Needs {
 
 impl Needs {
     fn new(topic: &str) -> Needs {
-        Needs { topic: topic.to_owned(), takeovers: 0, later: Vec::new(), ranges: Vec::new() }
+        Needs { topic: topic.to_owned(), fork: None, later: Vec::new(), ranges: Vec::new() }
     }
 
-    /// Forgets the manifests of a later history.
-    fn enter_history(&mut self, takeovers: usize) {
-        if self.takeovers != takeovers {
-            self.takeovers = takeovers;
+    /// Forgets the manifests of a later era.
+    fn enter_era(&mut self, fork: Option<u64>) {
+        if self.fork != fork {
+            self.fork = fork;
             self.later.clear();
         }
     }
@@ -128,8 +129,7 @@ impl Needs {
             }
         };
 
-        let records =
-            PointRecords { offsets, history: then.history, takeovers: self.takeovers, is_cut_back };
+        let records = PointRecords { offsets, history: then.history, fork: self.fork, is_cut_back };
         let need = Need { records, markers_end };
         match self.ranges.last_mut() {
             Some((last, points)) if *last == need && points.end == point => points.end += 1,
@@ -179,7 +179,7 @@ pub async fn check_topics<S: PointStore>(
             for (index, then) in manifest.partitions.get(&topic.id).into_iter().flatten() {
                 let own =
                     needs.entry((topic.id, *index)).or_insert_with(|| Needs::new(&topic.name));
-                own.enter_history(listing.takeovers_after(name));
+                own.enter_era(listing.fork_after(name));
                 if then.is_uploaded && !own.add(points.len(), name.sequence, then) {
                     lost.insert(topic.name.clone());
                 }
@@ -220,9 +220,10 @@ async fn shortfalls<S: PointStore>(
     needs: &Needs,
 ) -> Result<Vec<(Range<usize>, bool)>, S::Error> {
     let now = newest.partition(topic, index);
-    // Only a history shows whose records are in the directory of a topic that the cluster has forgotten.
+    // The cluster forgets a topic when its uploads are deleted, and in a fork.
+    let precedes_fork = needs.ranges.iter().any(|(need, _)| need.records.fork.is_some());
     let has_history = needs.ranges.iter().any(|(need, _)| need.records.history.is_some());
-    let mut holdings = match now.is_some() || has_history {
+    let mut holdings = match now.is_some() || precedes_fork || has_history {
         true => store.holdings(layout.partition(topic, index)).await?,
         false => Holdings::default(),
     };
@@ -233,11 +234,9 @@ async fn shortfalls<S: PointStore>(
     let mut shortfalls = Vec::new();
     for (Need { records, markers_end }, points) in &needs.ranges {
         let markers = records.offsets.end..*markers_end;
-        let lacking = match holdings.source_of(store, records).await? {
+        let lacking = match holdings.view_of(store, records).await? {
             None => &records.offsets,
-            Some(source) if !markers.is_empty() && !holdings.continues(source, &markers) => {
-                &markers
-            }
+            Some(view) if !markers.is_empty() && !view.has(&markers) => &markers,
             Some(_) => continue,
         };
         let is_pending = !records.precedes_fork()

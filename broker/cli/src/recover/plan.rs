@@ -174,6 +174,10 @@ pub fn show(plan: &Value, nodes: &str) -> Result<()> {
             "the metadata quorum will be rebuilt on node {voter} from the metadata of node \
              {source}, keeping node(s) {kept}; metadata changes that no survivor has will be lost"
         ));
+        print_line(
+            "if the cluster has an object store, the survivors take it over unless the lost nodes \
+             still use it; in a drill, give them a copy of the store first",
+        );
     }
     if partitions.is_empty() {
         print_line(format!("no partition needs node(s) {nodes} for its majority"));

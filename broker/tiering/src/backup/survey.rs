@@ -18,6 +18,7 @@ use super::policy::Policy;
 use super::progress::Job;
 use crate::audit::stored_segments;
 use crate::collect::Collector;
+use crate::inventory::record_inventory;
 use crate::schedule::{Mark, Schedule};
 
 /// The segments in the directory of a generation.
@@ -57,6 +58,7 @@ impl Surveyor {
         };
         trusted.retain(|name| names.binary_search(name).is_ok());
         let (mut generations, mut is_replaced) = (Vec::new(), false);
+        let mut has_inventory = false;
         for name in names.into_iter().rev() {
             // Generations that only await the end of their grace period are read once.
             let generation = match known.binary_search_by_key(&name, |it| it.name) {
@@ -70,6 +72,10 @@ impl Surveyor {
             } else {
                 // A deposed leader would take its successor's uploads for another history's.
                 confirm_leader(&self.collector, job).await?;
+                if !has_inventory {
+                    record_inventory(job.bucket, job.dir, None).await?;
+                    has_inventory = true;
+                }
                 job.bucket.keep(&name.dir(job.dir)).await?;
                 self.schedule.collect_soon(id);
             }

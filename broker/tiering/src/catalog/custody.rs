@@ -138,6 +138,10 @@ impl Custody {
 
     pub async fn run_check_loop(&self, bucket: &Bucket) {
         loop {
+            // A survivor that kept running has no probation of its own, and may be a clone too.
+            if self.is_recovered() {
+                self.defer_deletions();
+            }
             if self.admission.get() == Admission::Admitted && !self.steward.is_here() {
                 self.report(Ok(()));
             } else if self.checkpointer.is_settled() {
@@ -156,6 +160,24 @@ impl Custody {
         2 * self.check_interval() + RENEWAL_TIME
     }
 
+    fn deletion_delay(&self) -> Duration {
+        let interval = self.shard.node.config.remote.task_interval;
+        interval.saturating_mul(DELETION_DELAY_INTERVALS).min(DELETION_DELAY_MAX)
+    }
+
+    /// The delay also covers the time until the next check, in which the claim may be replaced.
+    fn defer_deletions(&self) {
+        let delay = self.check_interval() + self.deletion_delay();
+        for to in self.store.shards() {
+            self.store.send_to(to, move |there| there.defer_deletions(delay));
+        }
+    }
+
+    /// Whether the metadata quorum was rebuilt since the last claim.
+    fn is_recovered(&self) -> bool {
+        self.image().remote_ownership.as_ref().is_some_and(may_have_lost_claims)
+    }
+
     fn image(&self) -> Arc<Image> {
         self.writer.latest()
     }
@@ -166,8 +188,7 @@ impl Custody {
 
     async fn check(&self, bucket: &Bucket) -> Result<(), CustodyError> {
         let _lock = self.one_at_a_time.acquire(1).await;
-        let is_recovered = self.image().remote_ownership.as_ref().is_some_and(may_have_lost_claims);
-        if is_recovered && self.steward.is_here() {
+        if self.is_recovered() && self.steward.is_here() {
             self.replace_lost_claim(bucket).await?;
         }
         let view = self.view_as_owner(bucket).await?;
@@ -202,9 +223,7 @@ impl Custody {
         if self.steward.is_here() && self.has_claims() && self.is_renewal_due(&view) {
             self.renew(bucket, view, false).await?;
         }
-        let interval = self.shard.node.config.remote.task_interval;
-        let delay = interval.saturating_mul(DELETION_DELAY_INTERVALS).min(DELETION_DELAY_MAX);
-        self.admit(if may_be_clone { delay } else { Duration::ZERO });
+        self.admit(if may_be_clone { self.deletion_delay() } else { Duration::ZERO });
         Ok(())
     }
 
@@ -230,7 +249,8 @@ impl Custody {
             self.change_ownership(|it| it.replaces.retain(|replaced| *replaced != it.claim))
                 .await?;
         } else if view.began >= since + self.probation() {
-            self.other.keep_undeleted_topics(bucket).await?;
+            self.other.succeed_lost_nodes(bucket).await?;
+            self.defer_deletions();
             self.renew(bucket, view, true).await?;
             tracing::info!(claim = %lost, "replaced the claim of a lost node to the object store");
         }

@@ -79,13 +79,13 @@ impl ManifestWriter {
         let needed = needed_points(&image, listing.names());
         let is_requested = demand >= ManifestDemand::Requested;
         let reusable = newest.filter(|it| !is_requested && Some(it) == listing.names().last());
-        let is_same_history = newest.is_some_and(|it| listing.takeovers_after(it) == 0);
+        let is_same_era = newest.is_some_and(|it| listing.fork_after(it).is_none());
         let build = move || {
             if !add_reports(&mut manifest, &image, reports) && demand == ManifestDemand::Whole {
                 return Err(CustodyError::Metadata);
             }
             manifest.inherit(&previous);
-            if is_same_history {
+            if is_same_era {
                 manifest.inherit_checksums(&previous);
             }
             let entries = manifest.all_partitions().count() + manifest.all_offsets().count();

@@ -11,13 +11,14 @@ use cluster::MetadataWriter;
 use context::{Router, ShardContext, Sharded};
 use futures_util::future::{join_all, try_join_all};
 use metadata::TopicId;
-use remote_log::{CatalogTopic, Layout, TopicCatalog, decode_object, encode_object};
+use remote_log::{CatalogTopic, Layout, ManifestName, TopicCatalog, decode_object, encode_object};
 use replica::Partitions;
 
 use super::deleted_topics::{Absent, DeletedTopics};
 use super::error::CustodyError;
 use super::{newest_manifest, stored_manifests};
 use crate::bucket::Bucket;
+use crate::inventory::record_inventory;
 
 /// Requests that are sent at a time.
 const REQUESTS_MAX: usize = 32;
@@ -60,34 +61,30 @@ impl OtherHistory {
     /// the fork, be it a topic or a range of offsets, proves nothing about those.
     pub async fn keep(&self, bucket: &Bucket) -> Result<(), CustodyError> {
         let layout = bucket.layout();
-        if let Some(last) = stored_manifests::list(bucket).await?.names().last() {
+        let partitions = partition_dirs(bucket).await?;
+        if let Some(last) = record_era(bucket, &partitions).await? {
             bucket.keep(&last.dir(layout)).await?;
         }
         for Absent { topic, .. } in self.topics.absent(bucket).await? {
             bucket.keep(&layout.topic(topic.0)).await?;
         }
-        let names = bucket.list(&layout.topics()).await?;
-        let mut topics = Vec::from_iter(names.iter().filter_map(|it| Layout::parse_topic(it)));
-        topics.retain(|id| self.writer.latest().topic_by_id(TopicId(*id)).is_some());
-        let mut unlisted = Vec::new();
-        for topics in topics.chunks(REQUESTS_MAX) {
-            let dirs = Vec::from_iter(topics.iter().map(|id| layout.topic(*id)));
-            let listings = try_join_all(dirs.iter().map(|dir| bucket.list(dir))).await?;
-            for (id, names) in topics.iter().zip(listings) {
-                for index in names.iter().filter_map(|name| name.parse::<i32>().ok()) {
-                    unlisted.push(Layout::unlisted(&layout.partition(*id, index)));
-                }
-            }
-        }
+
+        let image = self.writer.latest();
+        let own = partitions.iter().filter(|(topic, _)| image.topic_by_id(*topic).is_some());
+        let unlisted = Vec::from_iter(own.map(|(_, dir)| Layout::unlisted(dir)));
         for dirs in unlisted.chunks(REQUESTS_MAX) {
             try_join_all(dirs.iter().map(|dir| bucket.keep(dir))).await?;
         }
         Ok(())
     }
 
-    /// Marks the topics that this history has deleted, and that the newest manifest still has. The
-    /// nodes that wrote it may have uploaded records that this history never saw.
-    pub async fn keep_undeleted_topics(&self, bucket: &Bucket) -> Result<(), CustodyError> {
+    /// Ends the era of the nodes that a recovery has given up. Also marks the topics that this history
+    /// has deleted, and that the newest manifest still has: they may have records that it never saw.
+    pub async fn succeed_lost_nodes(&self, bucket: &Bucket) -> Result<(), CustodyError> {
+        if let Some(last) = record_era(bucket, &partition_dirs(bucket).await?).await? {
+            bucket.create_dir(&last.recovery_marker(bucket.layout())).await?;
+        }
+
         let manifest = newest_manifest(bucket).await?;
         for Absent { topic, is_deleted, .. } in self.topics.absent(bucket).await? {
             if is_deleted && manifest.catalog.topics.iter().any(|it| it.id == topic.0) {
@@ -124,4 +121,41 @@ impl OtherHistory {
         topics.retain(|topic| absent.iter().any(|it| it.topic.0 == topic.id));
         Ok(topics)
     }
+}
+
+/// The directory of each partition in the store, with its topic.
+async fn partition_dirs(bucket: &Bucket) -> Result<Vec<(TopicId, String)>, CustodyError> {
+    let layout = bucket.layout();
+    let names = bucket.list(&layout.topics()).await?;
+    let topics = Vec::from_iter(names.iter().filter_map(|it| Layout::parse_topic(it)));
+
+    let mut partitions = Vec::new();
+    for topics in topics.chunks(REQUESTS_MAX) {
+        let dirs = Vec::from_iter(topics.iter().map(|id| layout.topic(*id)));
+        let listings = try_join_all(dirs.iter().map(|dir| bucket.list(dir))).await?;
+        for (id, names) in topics.iter().zip(listings) {
+            for index in names.iter().filter_map(|name| name.parse::<i32>().ok()) {
+                partitions.push((TopicId(*id), layout.partition(*id, index)));
+            }
+        }
+    }
+    Ok(partitions)
+}
+
+/// Writes the inventories of the era that ends now. Returns its last manifest, for the caller to mark.
+async fn record_era(
+    bucket: &Bucket,
+    partitions: &[(TopicId, String)],
+) -> Result<Option<ManifestName>, CustodyError> {
+    let listing = stored_manifests::list(bucket).await?;
+    let Some(&last) = listing.names().last() else { return Ok(None) };
+    // After the marker, the next history may have changed the directories.
+    if listing.fork_after(last).is_none() {
+        for partitions in partitions.chunks(REQUESTS_MAX) {
+            let dirs = partitions.iter().map(|(_, dir)| dir);
+            try_join_all(dirs.map(|dir| record_inventory(bucket, dir, Some(last.sequence))))
+                .await?;
+        }
+    }
+    Ok(Some(last))
 }

@@ -1,5 +1,7 @@
 //! Restores of points whose offsets were used again.
 
+use remote_log::{Inventory, InventoryName, ManifestListing};
+
 use super::*;
 
 impl Bucket {
@@ -38,6 +40,19 @@ impl Bucket {
         dir
     }
 
+    fn below(&self, dir: &str) -> Vec<(String, u64)> {
+        let keys = self.0.keys().filter_map(|key| key.strip_prefix(dir)?.strip_prefix('/'));
+        keys.map(|key| (key.to_owned(), 1)).collect()
+    }
+
+    /// Writes the inventory that ends an era.
+    fn record_inventory(&mut self) {
+        let listing = ManifestListing::parse(&self.below(&Layout("c").manifests()));
+        let name = InventoryName::Fork(listing.next_sequence() - 1);
+        let dir = Layout("c").partition(TOPIC, 0);
+        self.0.insert(name.key(&dir), encode_object(&Inventory::of(&self.below(&dir))));
+    }
+
     fn mark(&mut self, dir: &str) {
         self.0.insert(Layout::placeholder(&Layout::marker(dir)), Bytes::new());
     }
@@ -73,6 +88,7 @@ fn a_point_from_before_a_takeover_is_listed_and_read_from_its_own_uploads() {
     let mut bucket = empty();
     let abandoned = bucket.add_history(1, "....", &[0, 1, 1, 1]);
     let last = bucket.add_point(10, 4, 1, '.');
+    bucket.record_inventory();
     bucket.mark(&abandoned);
     bucket.mark(&last);
     bucket.add_history(2, "..aA.", &[0, 1, 1, 1, 1]);
@@ -85,5 +101,5 @@ fn a_point_from_before_a_takeover_is_listed_and_read_from_its_own_uploads() {
 
     bucket.0.retain(|key, _| !key.starts_with(&abandoned));
     let error = bucket.until(10).unwrap_err();
-    assert!(error.ends_with("has used their offsets again"), "{error}");
+    assert!(error.contains("offsets 0 to 3"), "{error}");
 }

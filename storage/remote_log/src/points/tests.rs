@@ -6,8 +6,8 @@ use futures_util::FutureExt;
 
 use super::*;
 use crate::{
-    BackupNote, Block, CatalogTopic, DeletedTopic, GenerationName, History, SegmentIndex,
-    SegmentName, Source, encode_object,
+    BackupNote, Block, CatalogTopic, DeletedTopic, GenerationName, History, Inventory,
+    InventoryName, SegmentIndex, SegmentName, encode_object,
 };
 
 mod forks;
@@ -23,8 +23,8 @@ struct Store {
     objects: Objects,
     /// The contents of `objects`.
     contents: BTreeMap<String, Bytes>,
-    /// The sequence of the last manifest before each takeover.
-    takeovers: Vec<u64>,
+    /// The sequence of the last manifest of each era.
+    forks: Vec<u64>,
     reads: Cell<usize>,
 }
 
@@ -100,7 +100,7 @@ impl Store {
         let name = |sequence| ManifestName { sequence, time_ms: 0, id: 0, is_requested: false };
         let names = Vec::from_iter((0..self.manifests.len() as u64).map(name));
         let marker = |sequence: &u64| (format!("{}.kept/exists", name(*sequence)), 0);
-        let listing = ManifestListing::parse(&Vec::from_iter(self.takeovers.iter().map(marker)));
+        let listing = ManifestListing::parse(&Vec::from_iter(self.forks.iter().map(marker)));
         let points = check_points(self, Layout("c"), &listing, &names);
         let points = points.now_or_never().unwrap().unwrap();
         let word = |it: &CheckedPoint| match (it.lost.contains("t"), it.pending.contains("t")) {
@@ -136,10 +136,6 @@ fn a_compacted_point_needs_a_generation_that_was_read_before_its_keys_were_repla
     store.upload(Some(1), 10..20, 20);
     store.upload(Some(2), 0..30, 30);
     assert_eq!(store.verdicts(), "complete complete lost complete lost complete");
-    let mut holdings = Holdings::parse(Layout("c").partition(TOPIC, 0), &store.objects);
-    let records = PointRecords { offsets: 0..20, history: None, takeovers: 0, is_cut_back: false };
-    let source = holdings.source_of(&store, &records).now_or_never().unwrap();
-    assert_eq!(source, Ok(Some(Source::Generation(generation(1)))));
 }
 
 #[test]

@@ -65,6 +65,22 @@ impl Store {
         entry
     }
 
+    fn record_inventory(&mut self, name: InventoryName) {
+        let key = format!("{name}/uploads");
+        self.contents.insert(key.clone(), encode_object(&Inventory::of(&self.objects)));
+        self.objects.push((key, 1));
+    }
+
+    /// Ends an era after this point.
+    fn fork(&mut self, last: u64) {
+        self.record_inventory(InventoryName::Fork(last));
+        self.forks.push(last);
+    }
+
+    fn remove(&mut self, entry: &str) {
+        self.objects.retain(|(key, _)| !key.starts_with(entry));
+    }
+
     fn mark(&mut self, entry: &str) {
         self.objects.push((Layout::placeholder(&Layout::marker(entry)), 0));
     }
@@ -94,6 +110,7 @@ fn a_point_stays_complete_when_its_uploads_get_a_marker() {
         let mut store = Store::with_logs(&["00", "0000", "005"]);
         store.upload_log(old, 0, "00");
         let abandoned = store.upload_log(old, 2, "00");
+        store.record_inventory(InventoryName::Marking(0));
         store.mark(&abandoned);
         assert_eq!(store.verdicts(), "complete complete pending");
         store.upload_log(new, 0, "005");
@@ -104,8 +121,8 @@ fn a_point_stays_complete_when_its_uploads_get_a_marker() {
 #[test]
 fn after_a_takeover_the_checksum_decides_between_records_of_one_epoch() {
     let mut store = Store::with_logs(&["01", "011", "0111", "0bb"]);
-    store.takeovers.push(2);
     let abandoned = store.upload_log(Some(1), 0, "011");
+    store.fork(2);
     store.mark("unlisted");
     assert_eq!(store.verdicts(), "complete complete lost pending");
 
@@ -113,8 +130,48 @@ fn after_a_takeover_the_checksum_decides_between_records_of_one_epoch() {
     store.mark(&abandoned);
     store.upload_log(Some(2), 0, "0bbb");
     assert_eq!(store.verdicts(), "complete complete lost complete");
-    store.objects.retain(|(key, _)| !key.starts_with(&abandoned));
+    store.remove(&abandoned);
     assert_eq!(store.verdicts(), "lost lost lost complete");
+}
+
+#[test]
+fn a_point_takes_its_own_records_from_the_uploads_of_a_later_era() {
+    let mut store = Store::with_logs(&["01", "011", "01b"]);
+    store.fork(1);
+    store.upload_log(Some(1), 0, "01b");
+    assert_eq!(store.verdicts(), "complete lost complete");
+}
+
+#[test]
+fn a_point_that_cannot_be_compared_takes_the_uploads_of_its_era_and_no_others() {
+    let without_checksum = Some(History { epoch: 1, epoch_max: 1, checksum: None });
+    let compacted = Some(History { epoch: 1, epoch_max: 1, checksum: Some(7) });
+    for history in [None, without_checksum, compacted] {
+        for (old, new) in [(None, None), (Some(1), Some(2))] {
+            let mut store = Store::with_logs(&["011", "0bbb"]);
+            *store.history(0) = history;
+            let abandoned = store.upload_log(old, 0, "011");
+            store.fork(0);
+            store.mark(&abandoned);
+            store.upload_log(new, 0, "0bbb");
+            assert_eq!(store.verdicts(), "complete complete");
+            store.remove(&abandoned);
+            assert_eq!(store.verdicts(), "lost complete");
+        }
+    }
+}
+
+#[test]
+fn the_segments_of_two_histories_are_never_joined() {
+    let mut store = Store::with_logs(&["001111", "00bb"]);
+    store.upload_log(None, 0, "00");
+    let abandoned = [2, 4].map(|base_offset| store.upload_log(None, base_offset, "11"));
+    store.fork(0);
+    abandoned.iter().for_each(|it| store.mark(it));
+    store.upload_log(None, 2, "bb");
+    assert_eq!(store.verdicts(), "complete complete");
+    store.remove(&abandoned[0]);
+    assert_eq!(store.verdicts(), "lost complete");
 }
 
 #[test]
@@ -122,6 +179,7 @@ fn a_point_without_a_checksum_takes_no_upload_with_a_marker_from_before_it() {
     let mut store = Store::with_logs(&["0bb"]);
     store.history(0).as_mut().unwrap().checksum = None;
     let abandoned = store.upload_log(Some(1), 0, "011");
+    store.record_inventory(InventoryName::Marking(0));
     store.mark(&abandoned);
     assert_eq!(store.verdicts(), "pending");
 }
@@ -154,6 +212,6 @@ fn the_points_of_one_history_need_few_requests() {
     let mut store = Store::with_logs(&Vec::from_iter(logs.iter().map(String::as_str)));
     store.upload_log(None, 0, &logs[49]);
     assert_eq!((store.verdicts(), store.reads.take()), (["complete"; 50].join(" "), 0));
-    store.takeovers.push(49);
+    store.forks.push(49);
     assert_eq!((store.verdicts(), store.reads.take()), (["complete"; 50].join(" "), 2));
 }

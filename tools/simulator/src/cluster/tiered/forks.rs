@@ -40,6 +40,8 @@ const UNCLEAN: i8 = 1;
 pub enum Fork {
     /// `millrace cluster recover` continues from one of three nodes, which had been down.
     LostMajority,
+    /// It does so twice from the same disk, so that the leader epochs repeat.
+    RepeatedRecovery,
     /// The metadata keeps its majority, and a replica that had been down is elected.
     UncleanElection,
     /// All nodes start from a disk snapshot, and take the store over.
@@ -47,7 +49,8 @@ pub enum Fork {
 }
 
 impl Fork {
-    pub const ALL: [Fork; 3] = [Fork::LostMajority, Fork::UncleanElection, Fork::Takeover];
+    pub const ALL: [Fork; 4] =
+        [Fork::LostMajority, Fork::RepeatedRecovery, Fork::UncleanElection, Fork::Takeover];
 }
 
 /// A restore point and one of its topics.
@@ -58,6 +61,7 @@ struct Scenario {
     site: Site,
     /// 0 before the fork, and 1 after it.
     history: Cell<usize>,
+    is_paused: Cell<bool>,
     /// By history and topic.
     acknowledged: RefCell<BTreeMap<(usize, &'static str), Written>>,
     /// The points from before the fork.
@@ -73,6 +77,7 @@ pub async fn run(world: &World, fork: Fork) -> Result<(), String> {
         world: world.clone(),
         site: Site::new(world, nodes, Store::default(), TASK_INTERVAL),
         history: Cell::new(0),
+        is_paused: Cell::new(false),
         acknowledged: RefCell::default(),
         earlier: RefCell::default(),
         whole: RefCell::default(),
@@ -99,6 +104,7 @@ impl Scenario {
         site.wait_until("a restore point is complete", || self.has_complete_point(0)).await?;
         match fork {
             Fork::Takeover => self.start_from_snapshot().await?,
+            Fork::RepeatedRecovery => self.recover_twice().await?,
             Fork::LostMajority | Fork::UncleanElection => self.lose_replicas(fork).await?,
         }
 
@@ -126,8 +132,35 @@ impl Scenario {
         site.start_node(0);
         match fork {
             Fork::UncleanElection => self.elect().await,
-            _ => timeout(RECOVERY_TIMEOUT, self.recover()).await.or(Err("no recovery".to_owned())),
+            _ => self.recover().await,
         }
+    }
+
+    /// The first recovery belongs to the earlier history: it loses no record.
+    async fn recover_twice(&self) -> Result<(), String> {
+        let site = &self.site;
+        self.pause_producers().await;
+        site.kill().await;
+        let snapshot = site.back_up();
+        site.start_node(0);
+        self.recover().await?;
+        self.is_paused.set(false);
+        let end = TOPICS.map(|topic| self.end(0, topic)).into_iter().max().unwrap_or(0);
+        site.wait_until("uploads go on", || self.has_complete_point(end)).await?;
+        self.write_records_to_lose().await?;
+        site.kill().await;
+        sleep(STAGE_TIME).await;
+        self.begin_next_history()?;
+
+        site.put_back(&snapshot);
+        site.start_node(0);
+        self.recover().await
+    }
+
+    /// Returns once all replicas have had time to get every record.
+    async fn pause_producers(&self) {
+        self.is_paused.set(true);
+        sleep(STAGE_TIME).await;
     }
 
     /// Both histories restart from the snapshot, so they have the same leader epochs.
@@ -189,15 +222,18 @@ impl Scenario {
     }
 
     /// Repeats `millrace cluster recover --data-dir` on the first node until it succeeds.
-    async fn recover(&self) {
-        loop {
-            if let token @ Value::Number(_) = self.request(Value::Null).await["token"].take()
-                && let Value::Object(report) = self.request(token).await
-                && !report.contains_key("error")
-            {
-                return;
+    async fn recover(&self) -> Result<(), String> {
+        let attempts = async {
+            loop {
+                if let token @ Value::Number(_) = self.request(Value::Null).await["token"].take()
+                    && let Value::Object(report) = self.request(token).await
+                    && !report.contains_key("error")
+                {
+                    return;
+                }
             }
-        }
+        };
+        timeout(RECOVERY_TIMEOUT, attempts).await.or(Err("no recovery".to_owned()))
     }
 
     /// Writes a request file, and returns the response or null.
@@ -225,6 +261,9 @@ impl Scenario {
 
     async fn keep_producing(&self, topic: &'static str) -> Result<(), String> {
         loop {
+            while self.is_paused.get() {
+                sleep(POLL_INTERVAL).await;
+            }
             let value = self.world.random_below(u64::MAX).to_be_bytes();
             let mut batch = BatchBuilder::new();
             batch.push(wall_clock_ms(), None, Some(&value), &[]).expect("it is small");
@@ -337,6 +376,11 @@ mod tests {
     #[test]
     fn points_keep_their_own_records_after_a_lost_majority_and_uploads_go_on() {
         run_seeds(Fork::LostMajority);
+    }
+
+    #[test]
+    fn points_keep_their_own_records_after_a_second_recovery_from_the_same_disk() {
+        run_seeds(Fork::RepeatedRecovery);
     }
 
     #[test]

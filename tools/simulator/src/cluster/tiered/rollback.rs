@@ -49,7 +49,8 @@ pub async fn go_back_in_time(cluster: &Cluster) -> Result<(), String> {
     original.kill().await;
     if cluster.has(Feature::RestorePoints) {
         cluster.mark("restore points were checked after their offsets were used again");
-        forks::run(&cluster.world, Fork::ALL[cluster.plan.choice("fork", 3) as usize]).await?;
+        let nth = cluster.plan.choice("fork", Fork::ALL.len() as u64);
+        forks::run(&cluster.world, Fork::ALL[nth as usize]).await?;
     }
     if cluster.plan.choice("grace period", 4) > 0 {
         return Ok(());

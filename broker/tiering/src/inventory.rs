@@ -1,0 +1,23 @@
+//! Records which uploads a history has left, before they are marked or joined by another's.
+
+use remote_log::{Inventory, InventoryName, StoreError, encode_object};
+use runtime::task::compute;
+
+use crate::bucket::Bucket;
+
+/// Writes the inventory of a partition's `dir`: for the era that ends with the manifest `fork`, or
+/// else for the markers that a leader is about to write.
+pub(crate) async fn record_inventory(
+    bucket: &Bucket,
+    dir: &str,
+    fork: Option<u64>,
+) -> Result<(), StoreError> {
+    let objects = bucket.list_objects(dir).await?;
+    let encode = move || {
+        let inventory = Inventory::of(&objects);
+        (!inventory.0.is_empty()).then(|| encode_object(&inventory))
+    };
+    let Some(bytes) = compute(encode).await else { return Ok(()) };
+    let name = fork.map_or(InventoryName::Marking(record::crc32c(&bytes)), InventoryName::Fork);
+    bucket.put_unconfirmed(&name.key(dir), bytes).await
+}
