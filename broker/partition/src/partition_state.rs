@@ -89,6 +89,8 @@ pub struct PartitionState {
     log_start_offset: i64,
     /// Highest log start offset applied from the Raft log since the partition was opened.
     replicated_log_start: i64,
+    /// The segments may still hold deleted records before this offset, which must be erased.
+    unerased_end: Option<i64>,
     high_watermark: i64,
     log_end_offset: i64,
     flushed_end: i64,
@@ -127,6 +129,7 @@ impl PartitionState {
             lost: (0, 0),
             log_start_offset,
             replicated_log_start: 0,
+            unerased_end: stored.unerased_end.map(|end| end.min(log_start_offset)),
             high_watermark: end,
             log_end_offset: end,
             flushed_end: end,
@@ -146,6 +149,7 @@ impl PartitionState {
             handovers: self.handovers,
             purge: Purge::default(),
             lost_ranges: LostRanges::default(),
+            unerased_end: None,
         };
         PartitionState {
             // Images update a partition only when they change it.
@@ -298,8 +302,29 @@ impl PartitionState {
             self.epochs.truncate_from_start(self.earliest_offset());
         }
         self.advance_log_start(to);
+        self.require_erasure();
         self.replicated_log_start = self.replicated_log_start.max(to);
         Wake::LogStart(to)
+    }
+
+    /// Like [`PartitionState::commit_log_start`], for retention. A follower whose segments end at other
+    /// offsets than the leader's would otherwise rewrite each of them.
+    pub fn commit_expiry(&mut self, to: i64) -> Wake {
+        let unerased_end = self.unerased_end;
+        let wake = self.commit_log_start(to);
+        self.unerased_end = unerased_end;
+        wake
+    }
+
+    /// Records that the segments may hold deleted records.
+    pub fn require_erasure(&mut self) {
+        let end = self.earliest_offset().min(self.log_start_offset);
+        self.unerased_end = (end > 0).then_some(end);
+    }
+
+    /// Records that the deleted records before `offset` are erased.
+    pub fn erased_before(&mut self, offset: i64) {
+        self.unerased_end.take_if(|end| *end <= offset);
     }
 
     /// Records that the leader has proposed a claim. Later batches are checked against it.
@@ -331,6 +356,7 @@ impl PartitionState {
         let moved = to > self.log_start_offset;
         if moved {
             self.log_start_offset = to;
+            self.require_erasure();
             self.epochs.truncate_from_start(self.earliest_offset());
         }
         self.assert_offsets_in_order();

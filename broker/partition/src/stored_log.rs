@@ -27,4 +27,6 @@ pub struct StoredLog {
     pub purge: Purge,
     /// The committed batches whose records the replica lacks.
     pub lost_ranges: LostRanges,
+    /// The offset before which deleted records wait to be erased from the segments.
+    pub unerased_end: Option<i64>,
 }

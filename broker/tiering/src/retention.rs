@@ -87,7 +87,7 @@ pub(crate) fn apply_retention(
     let may_release = tiering.is_enabled && store.client.is_some();
     drop(state);
     if let Some(to) = expired {
-        let _ = log_start.propose_log_start(partition, to);
+        let _ = log_start.propose_expiry(partition, to);
     }
     released.filter(|_| may_release)
 }

@@ -1,5 +1,5 @@
-//! Keeps a node's logs within their limits and valid: retention, compaction, scrubbing, disk space
-//! and stray directories.
+//! Keeps a node's logs within their limits and valid: retention, compaction, erasure, scrubbing,
+//! disk space and stray directories.
 //!
 //! The data path does not know this crate. It reads the space that the disk monitor sets for each
 //! drive, and publishes the events that the parts here observe. [`Upkeep`] lists the parts.
@@ -11,6 +11,7 @@ mod compaction;
 mod compaction_peers;
 mod disk_monitor;
 mod disk_reports;
+mod erasure;
 mod free_space;
 mod log_start_peers;
 mod parts;

@@ -13,6 +13,7 @@ use crate::compaction::Compactor;
 use crate::compaction_peers::CompactionPeers;
 use crate::disk_monitor::DiskMonitor;
 use crate::disk_reports::DiskReports;
+use crate::erasure::{SegmentEraser, WalEraser};
 use crate::free_space::SpaceGauge;
 use crate::log_start_peers::LogStartPeers;
 use crate::retention::Retention;
@@ -27,6 +28,8 @@ pub struct Upkeep {
     pub strays: Rc<StrayDirs>,
     pub(crate) retention: Rc<Retention>,
     pub(crate) compactor: Rc<Compactor>,
+    segment_eraser: Rc<SegmentEraser>,
+    wal_eraser: Rc<WalEraser>,
     #[cfg_attr(not(test), expect(dead_code, reason = "only events reach it"))]
     pub(crate) stray_counter: Rc<StrayCounter>,
     /// `None` if scrubbing is disabled.
@@ -40,7 +43,7 @@ impl Upkeep {
         let ReplicaShard {
             shard, images, partitions, membership, wal, log_store, maintenance, backlog, disk,
             observers, flusher, checkpointer, log_start, producers, segment_errors, reader,
-            read_fallback, cold_reader, logs, reassigned, ..
+            read_fallback, cold_reader, logs, reassigned, raft, ..
         } = &*cluster.replicas;
         let (peers, router) = (&cluster.peers, &shard.router);
         let log_start_peers = LogStartPeers::new(images, partitions, peers);
@@ -56,6 +59,9 @@ impl Upkeep {
         let compactor = Rc::new(part!(Compactor:
             shard, images, partitions, membership, backlog, observers, flusher, checkpointer,
             segment_errors, compaction_peers, buffer));
+        let segment_eraser = Rc::new(part!(SegmentEraser:
+            shard, partitions, backlog, disk, checkpointer, segment_errors));
+        let wal_eraser = Rc::new(part!(WalEraser: shard, wal, raft, backlog, disk, checkpointer));
         let scrubber =
             Scrubber::new(shard, partitions, membership, backlog, observers, checkpointer);
         let gauge = router.register(part!(SpaceGauge: shard, disk));
@@ -78,13 +84,18 @@ impl Upkeep {
             peers.register_fallible(&reports, DiskReports::serve);
             peers.register_fallible(&reports, DiskReports::serve_older_node);
         }
-        Upkeep { disk_monitor, strays, retention, compactor, stray_counter, scrubber }
+        Upkeep {
+            disk_monitor, strays, retention, compactor, segment_eraser, wal_eraser, stray_counter,
+            scrubber,
+        }
     }
 
-    /// Starts retention, compaction and scrubbing, which run as long as the shard.
+    /// Starts retention, compaction, erasure and scrubbing, which run as long as the shard.
     pub fn start(&self) {
         self.retention.clone().start();
         self.compactor.clone().start();
+        self.segment_eraser.clone().start();
+        self.wal_eraser.clone().start();
         self.scrubber.iter().cloned().for_each(Scrubber::start);
     }
 }

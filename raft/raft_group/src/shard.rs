@@ -83,6 +83,11 @@ impl<W: FrameLog> RaftShard<W> {
         self.change(|state, wal| state.forget_copy(raft_group, wal))
     }
 
+    /// Queues a frame that changes nothing: it removes a group that never exists.
+    pub fn write_filler(&self) -> Result<(), GroupError> {
+        self.forget_copy(RaftGroupId(u64::MAX))
+    }
+
     /// Returns the window for the group's next entry, opening it if needed.
     ///
     /// The appended bytes become one entry when the commit loop closes the window (`commit_loop.rs`).

@@ -8,6 +8,7 @@ mod corruption;
 mod derived_files;
 #[cfg(simulation)]
 mod dir_batches;
+mod erasure;
 mod idle_files;
 mod kafka_files;
 mod log_model;
@@ -24,6 +25,8 @@ mod surplus;
 mod sync_together;
 mod transactions;
 mod wal_crash;
+#[cfg(simulation)]
+mod wal_erasure;
 #[cfg(simulation)]
 mod wal_files;
 mod wal_packing;

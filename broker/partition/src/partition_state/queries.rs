@@ -151,6 +151,11 @@ impl PartitionState {
         self.replicated_log_start
     }
 
+    /// The offset before which deleted records wait to be erased from the segments.
+    pub fn unerased_end(&self) -> Option<i64> {
+        self.unerased_end
+    }
+
     /// First offset that is not committed.
     pub fn high_watermark(&self) -> i64 {
         self.high_watermark

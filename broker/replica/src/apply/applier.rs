@@ -134,7 +134,7 @@ impl Applier {
             let item = item.unwrap_or_else(|e| panic!("{e}: written by another version?"));
             let base_offset = || match item.kind {
                 ItemKind::Batch => Some(BatchHeader::parse(&item.body).ok()?.base_offset),
-                ItemKind::Claim | ItemKind::ColdLog | ItemKind::LogStart => None,
+                ItemKind::Claim | ItemKind::ColdLog | ItemKind::LogStart | ItemKind::Expiry => None,
             };
             let applied =
                 self.partition_in(group, item.partition, base_offset).filter(|partition| {
@@ -203,11 +203,14 @@ impl Applier {
                 owner.apply(partition, &item.body);
                 false
             }
-            ItemKind::LogStart => {
+            ItemKind::LogStart | ItemKind::Expiry => {
                 let to = item.body.as_ref().try_into().map(i64::from_le_bytes);
                 let to =
                     to.unwrap_or_else(|_| panic!("log start of {:?} is malformed", partition.id));
-                partition.wake(state.commit_log_start(to));
+                partition.wake(match item.kind == ItemKind::Expiry {
+                    true => state.commit_expiry(to),
+                    false => state.commit_log_start(to),
+                });
                 if !Mutant::DeletionForgotten.is_on() {
                     partition.log.delete_before(to);
                 }

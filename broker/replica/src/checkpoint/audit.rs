@@ -33,7 +33,8 @@ pub(crate) async fn audit_checkpoint(checkpointer: &Checkpointer, image: Option<
         let name = partition.name();
         let expected = partition.is_checkpointed().then(|| {
             let state = partition.flush_log().state_if_synced();
-            log_checkpoint(partition, state.unwrap_or_else(|| panic!("{name} needs a sync")))
+            let state = state.unwrap_or_else(|| panic!("{name} needs a sync"));
+            log_checkpoint(partition, state, checkpointer.images.current().format_version())
         });
         assert_eq!(found, expected, "the checkpoint missed a change of {name}");
     }

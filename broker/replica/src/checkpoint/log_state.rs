@@ -5,6 +5,7 @@ use std::rc::Rc;
 use bytes::Bytes;
 use local_store::checkpoint::LogCheckpoint;
 use local_store::log::LogState;
+use metadata::FormatVersion;
 
 use crate::format::offline_checkpoint::OfflineCheckpoint;
 use crate::format::partition_extra::PartitionExtra;
@@ -16,10 +17,17 @@ pub(crate) fn within_segments(state: LogState) -> LogState {
     LogState { log_start_offset: state.log_start_offset.min(state.end_offset), ..state }
 }
 
-pub(crate) fn log_checkpoint(partition: &Rc<Partition>, state: LogState) -> LogCheckpoint {
+pub(crate) fn log_checkpoint(
+    partition: &Rc<Partition>,
+    state: LogState,
+    format: FormatVersion,
+) -> LogCheckpoint {
     let state = within_segments(state);
     let mut extra = PartitionExtra::of(&partition.state.borrow(), state.end_offset);
     extra.drives = partition.stored_drives();
+    if format >= FormatVersion::V15 {
+        extra.unerased_end = partition.state().unerased_end();
+    }
     let mut extra = extra.encode();
     if let Some(spill) = partition.files.spill() {
         let segments = within_segments(partition.log.synced_state());

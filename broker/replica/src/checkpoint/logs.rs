@@ -62,7 +62,9 @@ impl Checkpointer {
                 if partition.is_owned.get() {
                     partition.mark.take();
                 }
-                update.put(log_name(partition.id), log_checkpoint(&partition, state)).await?;
+                let entry =
+                    log_checkpoint(&partition, state, self.images.current().format_version());
+                update.put(log_name(partition.id), entry).await?;
                 recorded.push((partition, state));
             }
             yield_if_slice_used().await;

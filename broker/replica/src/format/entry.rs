@@ -8,7 +8,8 @@
 //! |--:|--:|---|
 //! | 0 | 1 | kind: 0 batch, 1 set log start offset, 2 change the cold log, 3 run, 4 change the claim |
 //! | 1 | 1 | durability: 0 disk, 1 memory |
-//! | 2 | 2 | reserved, zero |
+//! | 2 | 1 | 1 if retention has set the log start offset, else 0; releases up to 0.5 ignore it |
+//! | 3 | 1 | reserved, zero |
 //! | 4 | 4 | partition index |
 //! | 8 | 16 | topic id |
 //! | 24 | 4 | length of the body |
@@ -35,8 +36,10 @@ const RUN: u8 = 3;
 pub enum ItemKind {
     /// The body is a record batch, stamped with its base offset and leader epoch.
     Batch,
-    /// The body is the new log start offset (DeleteRecords, retention).
+    /// The body is the new log start offset. The records before it are erased.
     LogStart,
+    /// The same for retention, which deletes only whole segments.
+    Expiry,
     /// The body is for [`crate::ColdLogs::apply`].
     ColdLog,
     /// The body is a [`partition::Claim`]; from format version 15 on.
@@ -77,11 +80,12 @@ pub fn item_header(
     let mut h = [0u8; ITEM_HEADER_BYTES];
     h[0] = match kind {
         ItemKind::Batch => 0,
-        ItemKind::LogStart => 1,
+        ItemKind::LogStart | ItemKind::Expiry => 1,
         ItemKind::ColdLog => 2,
         ItemKind::Claim => 4,
     };
     h[1] = memory as u8;
+    h[2] = u8::from(kind == ItemKind::Expiry);
     h[4..8].copy_from_slice(&partition.index.to_le_bytes());
     h[8..24].copy_from_slice(&partition.topic.0);
     h[24..28].copy_from_slice(&(len as u32).to_le_bytes());
@@ -168,6 +172,7 @@ impl Items {
         let h = self.payload.get(at..at + ITEM_HEADER_BYTES).ok_or(malformed)?;
         let kind = match h[0] {
             0 | RUN => ItemKind::Batch,
+            1 if h[2] == 1 => ItemKind::Expiry,
             1 => ItemKind::LogStart,
             2 => ItemKind::ColdLog,
             4 => ItemKind::Claim,

@@ -15,6 +15,7 @@ const HANDOVERS_TAG: u16 = 6;
 const ADDED_BY_TAG: u16 = 7;
 const PURGE_TAG: u16 = 20;
 const LOST_RANGES_TAG: u16 = 25;
+const UNERASED_END_TAG: u16 = 30;
 
 /// The state of a partition as of the end of its segments.
 #[derive(Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -41,6 +42,9 @@ pub(crate) struct PartitionExtra {
     /// The field [`LOST_RANGES_TAG`], from format version 13 on; omitted while it is empty.
     #[serde(skip)]
     pub lost_ranges: Vec<StoredRange>,
+    /// The field [`UNERASED_END_TAG`], from format version 15 on.
+    #[serde(skip)]
+    pub unerased_end: Option<i64>,
 }
 
 impl PartitionExtra {
@@ -58,6 +62,7 @@ impl PartitionExtra {
             sections: state.cold_log().map(ColdLog::encode).unwrap_or_default(),
             purge: state.purge().stored(),
             lost_ranges: state.lost_ranges().stored(0..end),
+            unerased_end: None,
         }
     }
 
@@ -78,6 +83,9 @@ impl PartitionExtra {
         if !self.lost_ranges.is_empty() && !Mutant::LostRangeNotCheckpointed.is_on() {
             extensions = extensions.with(LOST_RANGES_TAG, &self.lost_ranges);
         }
+        if let Some(end) = &self.unerased_end {
+            extensions = extensions.with(UNERASED_END_TAG, end);
+        }
         extensions.encode_after(self)
     }
 
@@ -88,6 +96,7 @@ impl PartitionExtra {
         extra.drives = extensions.take(DRIVES_TAG)?;
         extra.purge = extensions.take(PURGE_TAG)?;
         extra.lost_ranges = extensions.take(LOST_RANGES_TAG)?.unwrap_or_default();
+        extra.unerased_end = extensions.take(UNERASED_END_TAG)?;
         extra.sections = extensions;
         Ok(extra)
     }
@@ -174,6 +183,13 @@ mod tests {
         let extra = PartitionExtra::decode(&blob).unwrap();
         assert_eq!(extra.lost_ranges, [(1, 2, 0), (2, 300, 3)]);
         assert_eq!(extra.encode(), blob);
+    }
+
+    #[test]
+    fn the_end_of_the_unerased_records_is_field_30() {
+        let blob = [GOLDEN, &[30, 2, 0xd8, 4]].concat();
+        let extra = PartitionExtra::decode(&blob).unwrap();
+        assert_eq!((extra.unerased_end, extra.encode()), (Some(300), blob));
     }
 
     #[test]

@@ -171,7 +171,8 @@ impl Handover {
         let (mut logs, mut open) = (BTreeMap::new(), Vec::new());
         for id in ids {
             let Some(partition) = self.partitions.remove(*id) else { continue };
-            let entry = log_checkpoint(&partition, partition.flush_log().synced_state());
+            let format = self.images.current().format_version();
+            let entry = log_checkpoint(&partition, partition.flush_log().synced_state(), format);
             let (extra, sole_stream) = (entry.blob.to_vec(), Some(self.shard.id.0));
             logs.insert(*id, RecoveredLog { state: entry.state, extra, sole_stream });
             self.checkpointer.keep_log(*id, entry);

@@ -158,6 +158,7 @@ impl LogOpener {
             handovers: extra.handovers,
             purge: Purge::default(),
             lost_ranges: extra.lost_ranges.into_iter().collect(),
+            unerased_end: extra.unerased_end,
         };
         let drives = &self.shard.node.drives;
         let drive = match &recovered {

@@ -161,9 +161,10 @@ impl OfflineLog {
         batches: &'a [Bytes],
         aborted: &'a [AbortedTransaction],
     ) -> Operation<'a, ()> {
-        self.run(
-            async move { append_copied(&self.partition.log, batches, aborted).await.map(drop) },
-        )
+        self.run(async move {
+            self.partition.note_copy_from(self.partition.log.end_offset());
+            append_copied(&self.partition.log, batches, aborted).await.map(drop)
+        })
     }
 
     /// Appends a placeholder for offsets that no replica can supply.

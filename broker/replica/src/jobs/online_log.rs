@@ -10,9 +10,9 @@ use std::sync::Arc;
 use context::drives::Drive;
 use futures_util::future::LocalBoxFuture;
 use local_store::log::{
-    Backlog, Compacted, CompactionBounds, Corruption, Dirty, HoleKind, Holes, LogError, Probe,
-    ReadBatches, ReadRequest, Relocation, ResumePoint, Retained, TimestampHit, keep_segments,
-    restore_epochs,
+    Backlog, Compacted, CompactionBounds, Corruption, Dirty, Erasure, HoleKind, Holes, LogError,
+    Probe, ReadBatches, ReadRequest, Relocation, ResumePoint, Retained, TimestampHit,
+    keep_segments, restore_epochs,
 };
 use record::BatchHeader;
 use runtime::time::wall_clock_ms;
@@ -225,6 +225,17 @@ impl OnlineLog {
             }
             self.check()?;
             log.delete_segments(now_ms, &uncopied).await
+        })
+    }
+
+    /// Erases the deleted records before `offset` from the segment in which the log begins.
+    pub fn erase_before(&self, offset: i64) -> Operation<'_, Erasure> {
+        self.run(async move {
+            let erasure = self.partition.log.erase_before(offset).await?;
+            if erasure == Erasure::Done && self.check().is_ok() {
+                self.partition.state.borrow_mut().erased_before(offset);
+            }
+            Ok(erasure)
         })
     }
 

@@ -60,7 +60,10 @@ impl LogRepair<'_> {
             log.check()?;
             chunk
         };
-        repair.run(checked).await
+        let first_offset = repair.offsets().start;
+        let repaired = repair.run(checked).await;
+        log.partition().note_copy_from(first_offset);
+        repaired
     }
 }
 

@@ -129,7 +129,7 @@ impl LogStartProposer {
                     let to = expired.min(state.high_watermark()).max(state.earliest_offset());
                     (to, state.replicated_log_start())
                 };
-                if to <= replicated || self.propose_log_start(partition, to) != Ok(false) {
+                if to <= replicated || self.propose_expiry(partition, to) != Ok(false) {
                     return;
                 }
                 self.raft.window_closed().await;
@@ -140,7 +140,21 @@ impl LogStartProposer {
 
     /// Appends the new log start offset to the open window. Returns false if there is no room now.
     pub fn propose_log_start(&self, partition: &Partition, to: i64) -> Result<bool, LookupError> {
-        let is_proposed = self.propose_item(partition, ItemKind::LogStart, &to.to_le_bytes())?;
+        self.propose_offset(partition, ItemKind::LogStart, to)
+    }
+
+    /// Like [`LogStartProposer::propose_log_start`], for retention: no replica rewrites a segment.
+    pub fn propose_expiry(&self, partition: &Partition, to: i64) -> Result<bool, LookupError> {
+        self.propose_offset(partition, ItemKind::Expiry, to)
+    }
+
+    fn propose_offset(
+        &self,
+        partition: &Partition,
+        kind: ItemKind,
+        to: i64,
+    ) -> Result<bool, LookupError> {
+        let is_proposed = self.propose_item(partition, kind, &to.to_le_bytes())?;
         if is_proposed {
             partition.state.borrow_mut().log_start_proposed(to);
         }

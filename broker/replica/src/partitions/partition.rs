@@ -158,6 +158,14 @@ impl Partition {
         self.log.request_log_start(proof.end_offset());
     }
 
+    /// Records that batches from `offset` on were copied into the segments. The source may not have
+    /// erased the deleted records of the first batch yet.
+    pub(crate) fn note_copy_from(&self, offset: i64) {
+        if offset < self.state().earliest_offset() {
+            self.state.borrow_mut().require_erasure();
+        }
+    }
+
     /// Adds the leader epochs of records that this follower has not copied.
     pub fn merge_epochs(&self, epochs: &LeaderEpochs) {
         if epochs.latest().is_some() && !self.state().leads() {

@@ -129,7 +129,14 @@ fn is_redundant(kept: &BatchHeader, found: &BatchHeader, rules: Rules) -> bool {
         || found.base_offset > kept.last_offset()
         || (is_in_place && (is_rewritten(kept) || is_rewritten(found)));
 
-    (rules.is_replaceable && is_replaced) || (rules.may_compact && is_compacted)
+    // Each replica erases the deleted front of its first batch at its own time.
+    let origin = |it: &BatchHeader| (it.partition_leader_epoch, it.base_timestamp);
+    let is_trimmed = is_in_place
+        && origin(kept) == origin(found)
+        && found.records_count > 0
+        && found.records_count != kept.records_count;
+
+    is_trimmed || (rules.is_replaceable && is_replaced) || (rules.may_compact && is_compacted)
 }
 
 #[cfg(test)]
@@ -151,7 +158,7 @@ mod tests {
     fn only_compaction_explains_a_batch_that_is_missing_or_has_fewer_records() {
         let compacting = Rules { may_compact: true, ..Rules::default() };
         let kept = header(5, &[1, 2]);
-        let thinned = BatchHeader { records_count: 1, crc: !kept.crc, ..kept };
+        let thinned = BatchHeader { records_count: 1, base_timestamp: 2, crc: !kept.crc, ..kept };
         let emptied = BatchHeader::parse(&without_records(4, 9, 0)).unwrap();
         let results =
             |found| [compacting, Rules::default()].map(|it| is_redundant(&kept, &found, it));
@@ -164,6 +171,17 @@ mod tests {
             assert_eq!(results(other), [false, false]);
         }
         assert!(is_redundant(&thinned, &kept, compacting));
+    }
+
+    #[test]
+    fn a_batch_without_its_deleted_front_matches_the_whole_batch() {
+        let whole = header(5, &[1, 2]);
+        let trimmed = BatchHeader { records_count: 1, crc: !whole.crc, ..whole };
+        assert!(is_redundant(&whole, &trimmed, Rules::default()));
+        assert!(is_redundant(&trimmed, &whole, Rules::default()));
+
+        let of_a_fork = BatchHeader { partition_leader_epoch: 7, ..trimmed };
+        assert!(!is_redundant(&whole, &of_a_fork, Rules::default()));
     }
 
     #[test]

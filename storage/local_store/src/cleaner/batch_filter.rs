@@ -123,9 +123,38 @@ impl<M: Deref<Target = OffsetMap>, A: Deref<Target = AbortedBatches>> BatchFilte
                 Kept::Nothing
             });
         }
-        let rewritten = rewrite(bytes, &header, &kept, new_horizon, codec, &mut self.compressor)?;
-        Ok(Kept::Rewritten(rewritten))
+        let mut header = BatchHeader { base_timestamp: new_horizon.unwrap_or(kept[0].0), ..header };
+        if new_horizon.is_some() {
+            header.attributes = Attributes(header.attributes.0 | DELETE_HORIZON_BIT);
+        }
+        Ok(Kept::Rewritten(rewrite(bytes, &header, &kept, codec, &mut self.compressor)?))
     }
+}
+
+/// The single batch in `bytes` without its records before `offset`; `None` if it has none of them.
+/// The batch keeps its offsets, producer, sequence, codec and base timestamp.
+pub fn trimmed_batch(bytes: &[u8], offset: i64) -> Result<Option<Vec<u8>>, BatchError> {
+    let batch = BatchView::parse(bytes)?;
+    let header = batch.header;
+    let mut decompressor = Decompressor::default();
+    let mut records = batch.plain_records(&mut decompressor)?;
+
+    let mut kept = Vec::new();
+    while let Some(record) = records.next() {
+        let record = record?;
+        if records.offset_of(&record) >= offset {
+            kept.push((record_timestamp(&header, &record), record));
+        }
+    }
+
+    if kept.len() == header.records_count as usize {
+        return Ok(None);
+    }
+    if kept.is_empty() {
+        return Ok(Some(empty_batch(bytes, &header)));
+    }
+    let codec = header.attributes.codec()?;
+    rewrite(bytes, &header, &kept, codec, &mut Compressor::default()).map(Some)
 }
 
 /// Whether a record is retained, ignoring transactions.
@@ -144,15 +173,15 @@ fn record_timestamp(header: &BatchHeader, record: &Record<'_>) -> i64 {
     header.base_timestamp.wrapping_add(record.timestamp_delta)
 }
 
+/// A batch of the `kept` records, with the attributes and the base timestamp of `header`.
 fn rewrite(
     original: &[u8],
     header: &BatchHeader,
     kept: &[(i64, Record<'_>)],
-    horizon: Option<i64>,
     codec: Codec,
     compressor: &mut Compressor,
 ) -> Result<Vec<u8>, BatchError> {
-    let base_timestamp = horizon.unwrap_or(kept[0].0);
+    let base_timestamp = header.base_timestamp;
     let mut plain = Vec::new();
     let mut body = Vec::new();
     for (timestamp, record) in kept {
@@ -174,16 +203,12 @@ fn rewrite(
         Codec::None => out.extend_from_slice(&plain),
         codec => compressor.compress(codec, &plain, &mut out)?,
     }
-    let mut attributes = header.attributes;
-    if horizon.is_some() {
-        attributes = Attributes(attributes.0 | DELETE_HORIZON_BIT);
-    }
     let newest = kept.iter().map(|(timestamp, _)| *timestamp).max().unwrap_or(layout::NO_TIMESTAMP);
     let max_timestamp = match header.timestamp_type() {
         TimestampType::LogAppendTime => header.max_timestamp,
         TimestampType::CreateTime => newest,
     };
-    finish(&mut out, attributes, base_timestamp, max_timestamp, kept.len() as i32);
+    finish(&mut out, header.attributes, base_timestamp, max_timestamp, kept.len() as i32);
     Ok(out)
 }
 

@@ -19,6 +19,7 @@ use super::file_list::FileList;
 use super::file_sizes::FileSizes;
 use super::new_file::{NewFile, Piece};
 use super::options::WalOptions;
+use super::residue::Residue;
 use super::spare_files::SpareFiles;
 
 /// Writes are large from the first of these average sizes on, and small below the second.
@@ -40,11 +41,14 @@ pub(crate) struct WalFile {
     pub handle: Option<Rc<DirectFile>>,
     /// Its space was only reserved, and frames have not filled it yet.
     pub is_unwritten: bool,
+    pub residue: Residue,
 }
 
 impl WalFile {
     pub fn open(path: PathBuf, handle: DirectFile, is_unwritten: bool) -> WalFile {
-        WalFile { path, bytes: handle.len(), handle: Some(Rc::new(handle)), is_unwritten }
+        let bytes = handle.len();
+        let handle = Some(Rc::new(handle));
+        WalFile { path, bytes, handle, is_unwritten, residue: Residue::default() }
     }
 }
 
@@ -67,6 +71,10 @@ pub(crate) struct FilePool {
     planned: BTreeMap<u64, u64>,
     /// Planned files that exist.
     open: BTreeMap<u64, WalFile>,
+    /// Where the frames end in each planned file that this run has left.
+    ends: BTreeMap<u64, u64>,
+    /// The frames of the files up to this number are stale (`erasure.rs`).
+    marked_number: u64,
     new_file: Option<NewFile>,
     pub(super) spares: SpareFiles,
     average_write_bytes: u64,
@@ -100,6 +108,8 @@ impl FilePool {
             options,
             planned,
             open: BTreeMap::new(),
+            ends: BTreeMap::new(),
+            marked_number: 0,
             new_file: None,
             spares: SpareFiles::default(),
             average_write_bytes: 0,
@@ -111,7 +121,8 @@ impl FilePool {
     }
 
     /// Adopts a file left by an earlier run. Files before `oldest_needed` are released.
-    pub fn adopt(&mut self, number: u64, file: WalFile, oldest_needed: u64) {
+    pub fn adopt(&mut self, number: u64, mut file: WalFile, oldest_needed: u64) {
+        file.residue = Residue::unknown(file.bytes);
         if number < oldest_needed {
             self.spares.release(file);
         } else if number <= self.number + 1 {
@@ -159,7 +170,7 @@ impl FilePool {
         wants_zeros && self.offset <= self.offset_at(ZEROING_EIGHTHS_MAX)
     }
 
-    fn lacks_next_file(&self) -> bool {
+    pub fn lacks_next_file(&self) -> bool {
         !self.open.contains_key(&(self.number + 1))
     }
 
@@ -262,6 +273,7 @@ impl FilePool {
             self.planned.insert(next, self.options.file_bytes.max(bytes));
             self.delete_open(next);
         }
+        self.ends.insert(self.number, self.offset);
         self.number = next;
         self.offset = 0;
         self.is_leaving = false;
@@ -282,9 +294,14 @@ impl FilePool {
         let bytes_min = if has_frames { bytes } else { bytes.min(self.sizes.reusable_bytes_min()) };
         let sizes = bytes_min..=bytes.max(self.options.file_bytes);
 
-        if let Some(file) = self.spares.take_largest(&sizes) {
+        // No frame waits for an erasure.
+        let is_urgent = has_frames || self.offset > self.offset_at(ZEROING_EIGHTHS_MAX);
+        if let Some(file) = self.spares.take_largest(&sizes, is_urgent) {
             self.planned.insert(number, bytes.min(file.bytes));
             return Some(Preparation::Recycle { number, file });
+        }
+        if !is_urgent && self.spares.has_file_to_zero() {
+            return None;
         }
 
         let may_wait = !has_frames && self.has_time_to_zero();
@@ -341,10 +358,46 @@ impl FilePool {
     pub fn release_before(&mut self, number: u64) {
         let number = number.min(self.number);
         let keep = self.open.split_off(&number);
-        for file in std::mem::replace(&mut self.open, keep).into_values() {
+        for (released, mut file) in std::mem::replace(&mut self.open, keep) {
+            file.residue.overwritten_until(self.ends.get(&released).copied().unwrap_or(0));
+            if released <= self.marked_number {
+                file.residue.mark();
+            }
             self.spares.release(file);
         }
         self.planned = self.planned.split_off(&number);
+        self.ends = self.ends.split_off(&number);
+    }
+
+    /// Makes the contents of all files stale. No file may be in preparation.
+    pub fn mark(&mut self) {
+        self.marked_number = self.number;
+        self.open.values_mut().for_each(|file| file.residue.mark());
+        self.spares.mark();
+    }
+
+    fn is_stale(&self, number: u64) -> bool {
+        number <= self.marked_number || self.get(number).is_some_and(|it| it.residue.is_stale())
+    }
+
+    /// Whether the current or the next file has stale bytes.
+    pub fn writes_to_stale_file(&self) -> bool {
+        self.is_stale(self.number) || self.is_stale(self.number + 1)
+    }
+
+    /// Whether a file that is not released has stale bytes.
+    pub fn has_stale_open_file(&self) -> bool {
+        self.planned.keys().any(|number| self.is_stale(*number))
+    }
+
+    /// Lets the next file join the stream without the zeros that large writes have interrupted.
+    pub fn forget_slow_file(&mut self) {
+        self.has_met_slow_file = false;
+    }
+
+    /// Leaves the current file as soon as the next one is ready.
+    pub fn leave_file(&mut self) {
+        self.is_leaving = true;
     }
 
     /// Takes a released file that does not suit the load, or exceeds the limit on spare files.

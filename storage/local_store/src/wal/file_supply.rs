@@ -44,7 +44,7 @@ pub(super) struct FileSupply {
     /// Notified when a write has made a piece of zeros due.
     piece_due: Rc<Notify>,
     /// Notified when a preparation or a piece of zeros ends.
-    prepared: Notify,
+    pub(super) prepared: Notify,
     /// The durable list of files; `None` before its first write, and after a failed one.
     listed: RefCell<Option<FileList>>,
     tasks: RefCell<Vec<task::Task<()>>>,
@@ -144,6 +144,31 @@ impl Wal {
         }
     }
 
+    /// Waits until no file is being prepared, so that the pool has all of them.
+    pub(super) async fn wait_for_preparation(&self) {
+        while self.supply.preparing.get() {
+            self.supply.prepared.notified().await;
+        }
+    }
+
+    /// Prepares the file after the current one, also if the stream is idle.
+    pub(super) async fn prepare_next_file(&self) -> Result<(), WalError> {
+        while self.state.borrow().pool.lacks_next_file() {
+            if self.supply.preparing.get() || self.state.borrow().pool.is_zeroing() {
+                self.supply.prepared.notified().await;
+                continue;
+            }
+
+            self.state.borrow_mut().pool.forget_slow_file();
+            let has_worked = self.prepare_next_with_zeros().await;
+            self.supply.wake();
+            if !has_worked? && !self.state.borrow().pool.is_zeroing() {
+                break;
+            }
+        }
+        Ok(())
+    }
+
     /// Like [`Wal::prepare_next`], but zeroes a new file without waiting for writes.
     async fn prepare_next_with_zeros(&self) -> Result<bool, WalError> {
         if !self.state.borrow().pool.has_zeros_left() {
@@ -210,8 +235,8 @@ impl Wal {
         self.state.borrow().pool.spares.bytes()
     }
 
-    /// Deletes queued files, then works on the first missing planned file or else on a surplus
-    /// file. Returns `false` if there is neither.
+    /// Deletes queued files, then works on the first missing planned file, or else on a surplus or
+    /// stale file. Returns `false` if there is none.
     async fn prepare_next(&self) -> Result<bool, WalError> {
         let prepared = self.prepare_one().await;
         self.supply.lacks_space.set(prepared.as_ref().is_err_and(WalError::is_disk_full));
@@ -227,7 +252,7 @@ impl Wal {
         self.delete_queued().await?;
         let preparation = self.state.borrow_mut().pool.next_preparation();
         let Some(preparation) = preparation else {
-            return Ok(self.truncate_surplus().await);
+            return Ok(self.truncate_surplus().await || self.zero_stale_piece().await);
         };
 
         match preparation {

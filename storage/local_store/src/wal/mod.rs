@@ -16,6 +16,7 @@
 //! corruption.
 
 mod copy;
+mod erasure;
 mod error;
 mod file_list;
 mod file_pool;
@@ -27,6 +28,7 @@ mod new_file;
 mod options;
 mod position;
 mod reader;
+mod residue;
 mod shrink;
 mod spare_files;
 mod staged_frames;

@@ -15,7 +15,7 @@ use runtime::recorder::Timer;
 use super::file_pool::WalFile;
 
 /// A commit may meet one piece in the drive: a tenth of a millisecond at 2.5 GB/s.
-const PIECE_BYTES_MAX: u64 = 256 << 10;
+pub(super) const PIECE_BYTES_MAX: u64 = 256 << 10;
 
 pub(super) struct NewFile {
     file: WalFile,

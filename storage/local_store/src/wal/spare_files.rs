@@ -6,11 +6,14 @@ use std::ops::RangeInclusive;
 use std::path::PathBuf;
 
 use super::file_pool::WalFile;
+use super::residue::Residue;
 
 #[derive(Default)]
 pub(super) struct SpareFiles {
     released: Vec<WalFile>,
     to_delete: Vec<WalFile>,
+    /// Stale bytes are zeroed before their file is reused (`erasure.rs`).
+    is_erasing: bool,
 }
 
 impl SpareFiles {
@@ -24,15 +27,55 @@ impl SpareFiles {
 
     /// Adds a file that is partly truncated, or for another reason will not be reused.
     pub fn keep_rest(&mut self, path: PathBuf, bytes: u64) {
-        self.released.push(WalFile { path, bytes, handle: None, is_unwritten: false });
+        let residue = Residue::unknown(bytes);
+        self.released.push(WalFile { path, bytes, handle: None, is_unwritten: false, residue });
     }
 
-    /// Takes the largest reusable file with one of these sizes.
-    pub fn take_largest(&mut self, sizes: &RangeInclusive<u64>) -> Option<WalFile> {
+    /// Takes the largest reusable file with one of these sizes. A file that awaits zeros is taken only
+    /// if the need `is_urgent`, and there is no other.
+    pub fn take_largest(
+        &mut self,
+        sizes: &RangeInclusive<u64>,
+        is_urgent: bool,
+    ) -> Option<WalFile> {
         let released = self.released.iter().enumerate();
-        let fitting =
-            released.filter(|(_, file)| file.handle.is_some() && sizes.contains(&file.bytes));
-        let (at, _) = fitting.max_by_key(|(_, file)| file.bytes)?;
+        let fitting = released
+            .filter(|(_, file)| file.handle.is_some() && sizes.contains(&file.bytes))
+            .filter(|(_, file)| is_urgent || !self.awaits_zeros(file));
+        let (at, _) = fitting.max_by_key(|(_, file)| (!self.awaits_zeros(file), file.bytes))?;
+        Some(self.released.swap_remove(at))
+    }
+
+    /// Makes the contents of all files stale, and ends the erasure.
+    pub fn mark(&mut self) {
+        self.is_erasing = false;
+        self.released.iter_mut().for_each(|file| file.residue.mark());
+    }
+
+    pub fn begin_erasure(&mut self) {
+        self.is_erasing = true;
+    }
+
+    fn awaits_zeros(&self, file: &WalFile) -> bool {
+        self.is_erasing && file.handle.is_some() && file.residue.is_stale()
+    }
+
+    pub fn has_file_to_zero(&self) -> bool {
+        self.released.iter().any(|file| self.awaits_zeros(file))
+    }
+
+    /// Whether a file awaits zeros or its deletion.
+    pub fn has_bytes_to_erase(&self) -> bool {
+        self.has_file_to_zero()
+            || self.released.iter().any(|file| file.handle.is_none())
+            || !self.to_delete.is_empty()
+    }
+
+    /// Takes the file that awaits the fewest zeros.
+    pub fn take_to_zero(&mut self) -> Option<WalFile> {
+        let stale_bytes = |file: &WalFile| file.residue.stale().end - file.residue.stale().start;
+        let waiting = self.released.iter().enumerate().filter(|(_, file)| self.awaits_zeros(file));
+        let (at, _) = waiting.min_by_key(|(_, file)| stale_bytes(file))?;
         Some(self.released.swap_remove(at))
     }
 

@@ -30,7 +30,8 @@ use runtime::sync::{Notify, Semaphore};
 use runtime::task;
 use runtime::time::Instant;
 
-use super::{Wal, WalPosition};
+use super::new_file::PIECE_BYTES_MAX;
+use super::{Wal, WalError, WalPosition};
 
 /// Largest size of each staging file; smaller WAL files lower it to half of theirs.
 const FILE_BYTES_MAX: u64 = 16 << 20;
@@ -75,6 +76,14 @@ impl Layout {
             self.extents[free] = Extent::default();
         }
         (self.current, self.extents[self.current].bytes)
+    }
+
+    /// Empties a file that has no frame from sequence `needed_from` on. Returns its used bytes.
+    fn release(&mut self, file: usize, needed_from: u64) -> u64 {
+        if self.extents[file].end_sequence <= needed_from {
+            self.extents[file] = Extent::default();
+        }
+        self.extents[file].bytes
     }
 
     fn appended(&mut self, bytes: u64, end_sequence: u64) {
@@ -226,6 +235,32 @@ impl Wal {
     pub fn protect_last_write(self: &Rc<Self>) {
         let run = run_idle_loop(Rc::downgrade(self), Rc::clone(&self.staging.written));
         self.staging.idle_task.replace(Some(task::spawn(task::Class::Latency, run)));
+    }
+
+    /// Zeroes what the staging files hold besides the frames that a recovery may read.
+    pub(super) async fn erase_staged(&self) -> Result<(), WalError> {
+        let staging = &self.staging;
+        let files = staging.files.iter().flatten().zip(staging_paths(&self.dir));
+        for (nth, (file, path)) in files.enumerate() {
+            let len = file.len().await.map_err(WalError::io("stat", &path))?;
+            let mut offset = 0;
+            loop {
+                // Frames are staged between two pieces.
+                let _writer = staging.writer.acquire(1).await;
+                let needed_from = self.released.get().sequence.max(staging.last_write.get());
+                offset = offset.max(staging.layout.borrow_mut().release(nth, needed_from));
+                if offset >= len {
+                    break;
+                }
+
+                let bytes = PIECE_BYTES_MAX.min(len - offset);
+                let zeros = vec![Bytes::from(vec![0; bytes as usize])];
+                let written = file.write_cached_beside(offset, zeros).await;
+                written.map_err(WalError::io("zero", &path))?;
+                offset += bytes;
+            }
+        }
+        Ok(())
     }
 
     fn stage_from(&self, needed_from: u64) -> bool {
