@@ -287,6 +287,12 @@ pub const ALL: &[MutantSpec] = &[
         .with(&[Feature::Tombstones]),
     in_cluster(Mutant::StaleLogContinued, "a copy continues a log that missed removed tombstones")
         .with(&[Feature::Tombstones]),
+    in_cluster(Mutant::WalFilesNotErased, "released WAL files keep their frames")
+        .with(&[Feature::Erasure]),
+    in_cluster(Mutant::StagedFramesNotErased, "the staging files keep old frames")
+        .with(&[Feature::Erasure]),
+    in_cluster(Mutant::TrimmedBatchKeptWhole, "a trim within a batch erases none of its records")
+        .with(&[Feature::Erasure]),
     in_cluster(Mutant::AbortedOffsetsCommitted, "an abort marker commits the pending offsets")
         .with(&[Feature::Transactions]),
     in_cluster(

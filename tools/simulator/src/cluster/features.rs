@@ -99,6 +99,8 @@ pub enum Feature {
     WalRollback,
     /// Keys of a compacted topic are deleted, also while a replica is absent
     Tombstones,
+    /// Marked values are trimmed, compacted or deleted with their topic, and must leave every disk
+    Erasure,
     /// Two operators put nodes into maintenance; with reassignments, leaders are pinned and moved
     PlannedWork,
     /// Half of the topics have `millrace.class=latency`; with reassignments, classes change
@@ -151,7 +153,7 @@ impl Feature {
             Feature::Backup | Feature::RestorePoints | Feature::HungNodes => 50,
             Feature::WalRollback | Feature::LostReplicas => 40,
             Feature::Extents => 30,
-            Feature::Tombstones => 25,
+            Feature::Tombstones | Feature::Erasure => 25,
             Feature::PollingClient => 30,
             Feature::Claims => 25,
             Feature::SmallVolume => 5,

@@ -122,7 +122,14 @@ impl Monitor {
         if batch.next_offset() <= replica.verified_offset.max(deleted) {
             return None;
         }
-        if !stored::contains(&cluster.nodes[node], at, batch.fingerprint()) {
+        // Erasure rewrites the batch in which the log begins.
+        let has_rest = || {
+            let stored = stored::Stored::read(&cluster.nodes[node], at);
+            (deleted..batch.next_offset()).all(|offset| stored.values.contains_key(&offset))
+        };
+        let is_stored = stored::contains(&cluster.nodes[node], at, batch.fingerprint())
+            || (batch.base_offset < deleted && has_rest());
+        if !is_stored {
             return (!self.is_lost_to_corruption(node, batch.base_offset))
                 .then_some(batch.base_offset);
         }

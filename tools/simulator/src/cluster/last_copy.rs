@@ -157,21 +157,32 @@ fn is_released(cluster: &Cluster, batch: &Watched) -> bool {
 /// Whether its records are kept in another place or form than the files of the nodes have it.
 fn is_kept_otherwise(cluster: &Cluster, batch: &Watched) -> bool {
     let kind = TopicKind::of(&batch.at.0);
+    let deleted = cluster.deletion(&batch.at).requested;
     if kind != TopicKind::Compacted {
         let objects = &cluster.store.state().objects;
         // No consumer can read a backup.
-        return objects.iter().any(|(key, it)| !key.contains("/backup-") && batch.is_in(it));
-    }
-    // Compaction rewrites the batch, and must keep the records whose keys are unique.
-    let records = (batch.base_offset..).zip(&batch.values);
-    let mut unique: Vec<_> = records.filter(|it| kind.has_unique_key(*it.1)).collect();
-    for node in &cluster.nodes {
-        if !unique.is_empty() {
-            let stored = Stored::read(node, &batch.at);
-            unique.retain(|(offset, value)| stored.values.get(offset) != Some(value));
+        if objects.iter().any(|(key, it)| !key.contains("/backup-") && batch.is_in(it)) {
+            return true;
+        }
+        if batch.base_offset >= deleted {
+            return false;
         }
     }
-    unique.is_empty()
+
+    // Erasure rewrites the batch without its deleted records. So does compaction, which must keep
+    // the records whose keys are unique.
+    let is_needed = |(offset, value): &(i64, &u64)| match kind {
+        TopicKind::Compacted => kind.has_unique_key(**value),
+        _ => *offset >= deleted,
+    };
+    let mut needed: Vec<_> = (batch.base_offset..).zip(&batch.values).filter(is_needed).collect();
+    for node in &cluster.nodes {
+        if !needed.is_empty() {
+            let stored = Stored::read(node, &batch.at);
+            needed.retain(|(offset, value)| stored.values.get(offset) != Some(value));
+        }
+    }
+    needed.is_empty()
 }
 
 /// Whether a fault may have destroyed its copies in segments.

@@ -23,6 +23,7 @@ mod destroyed_drive;
 mod drive_losses;
 mod drives;
 mod elect;
+mod erasure;
 mod extent_faults;
 mod faults;
 mod features;

@@ -298,6 +298,10 @@ impl Plan {
             // Only flushed segments can be corrupted.
             self.checkpoint_ms = self.checkpoint_ms.min(2_000);
         }
+        if self.has(Feature::Erasure) {
+            // The check waits for two intervals.
+            self.checkpoint_ms = self.checkpoint_ms.min(2_000);
+        }
         if self.kinds.is_empty() {
             self.kinds.push(Fault::Kill);
         }

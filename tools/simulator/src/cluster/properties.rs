@@ -4,6 +4,11 @@ use super::features::Feature;
 use super::plan::{CLIENT_PORT, PEER_PORT, Plan, REPLICA_LAG_MAX};
 use std::net::{IpAddr, SocketAddr};
 
+/// `log.retention.check.interval.ms`.
+pub const RETENTION_CHECK_MS: u64 = 2_000;
+/// `log.segment.delete.delay.ms`.
+pub const DELETE_DELAY_MS: u64 = 1_000;
+
 /// The server.properties of node number `index`.
 pub fn of_node(plan: &Plan, index: usize, ips: &[IpAddr], shards: usize) -> String {
     let voters: Vec<String> = (1..=plan.voters)
@@ -41,7 +46,8 @@ pub fn of_node(plan: &Plan, index: usize, ips: &[IpAddr], shards: usize) -> Stri
          advertised.listeners=PLAINTEXT://{ip}:{CLIENT_PORT}\n\
          offsets.topic.num.partitions=2\ngroup.initial.rebalance.delay.ms=0\n\
          auto.create.topics.enable=false\nmillrace.shards={shards}\nmillrace.shards.pin=false\n\
-         log.retention.check.interval.ms=2000\nlog.segment.delete.delay.ms=1000\n\
+         log.retention.check.interval.ms={RETENTION_CHECK_MS}\n\
+         log.segment.delete.delay.ms={DELETE_DELAY_MS}\n\
          {}millrace.checkpoint.interval.ms={}\n\
          millrace.tail.cache.bytes={}\n\
          millrace.checkpoint.syncfs.partitions={}\n",

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
-use record::BatchView;
+use record::{BatchHeader, BatchView, Decompressor};
 
 use super::liveness::partition_of;
 use super::topic_kind::TopicKind;
@@ -19,9 +19,10 @@ pub fn are_the_same(cluster: &Rc<Cluster>) {
         for path in node.with_disk(|disk| disk.files(".log")) {
             let Some((topic, partition)) = partition_of(&path) else { continue };
             let is_internal = topic.starts_with("__") || topic == registry_log::TOPIC;
-            let may_be_compacted = [super::topic_copy::TOPIC, super::tombstones::TOPIC]
-                .contains(&topic)
-                || super::link::is_compacted_site(&cluster.plan, topic);
+            let may_be_compacted =
+                [super::topic_copy::TOPIC, super::tombstones::TOPIC, super::erasure::KEYS_TOPIC]
+                    .contains(&topic)
+                    || super::link::is_compacted_site(&cluster.plan, topic);
             let source = topic.strip_prefix(super::link::PREFIX).unwrap_or(topic);
             if is_internal || may_be_compacted || TopicKind::of(source) == TopicKind::Compacted {
                 continue;
@@ -37,6 +38,9 @@ pub fn are_the_same(cluster: &Rc<Cluster>) {
                 match seen.get(&at) {
                     None => drop(seen.insert(at, (index, bytes.to_vec()))),
                     Some((_, first)) if first == bytes => compared += 1,
+                    Some((_, first)) if is_trimmed(first, &batch) => {
+                        cluster.mark("one replica had erased more of a batch than another");
+                    }
                     Some((other, _)) => {
                         let offset = header.base_offset;
                         cluster.violation(format!(
@@ -52,4 +56,23 @@ pub fn are_the_same(cluster: &Rc<Cluster>) {
     if compared > 0 {
         cluster.mark("replicas were compared");
     }
+}
+
+/// Whether one of two batches is the other without its first records.
+fn is_trimmed(one: &[u8], other: &BatchView<'_>) -> bool {
+    let one = BatchView::parse(one).expect("it was parsed before");
+    let identity = |it: &BatchHeader| {
+        (it.partition_leader_epoch, it.last_offset_delta, it.base_timestamp, it.producer_id)
+    };
+    let records = |batch: &BatchView<'_>| {
+        let mut decompressor = Decompressor::default();
+        let records = batch.plain_records(&mut decompressor).expect("the checksum is valid");
+        let values = records.flatten().map(|it| (it.offset_delta, it.value.map(<[u8]>::to_vec)));
+        Vec::from_iter(values)
+    };
+
+    let (ours, theirs) = (records(&one), records(other));
+    identity(&one.header) == identity(&other.header)
+        && ours.len() != theirs.len()
+        && (ours.ends_with(&theirs) || theirs.ends_with(&ours))
 }

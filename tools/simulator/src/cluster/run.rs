@@ -144,6 +144,7 @@ async fn live(cluster: Rc<Cluster>) -> Result<(), String> {
     let mut clients = start_clients(&cluster);
     let access = access::start(&cluster, &mut clients);
     let tombstones = super::tombstones::start(&cluster);
+    let erasure = super::erasure::start(&cluster);
     let points = super::tiered::points::start(&cluster);
     let watermark_monitors = workloads::monitor_watermarks(&cluster);
     let isr_monitors = workloads::monitor_isr(&cluster);
@@ -178,6 +179,7 @@ async fn live(cluster: Rc<Cluster>) -> Result<(), String> {
     run_idle_scenarios(&cluster).await?;
     drop(isr_monitors);
     super::tombstones::finish(&cluster, tombstones).await?;
+    super::erasure::finish(&cluster, erasure).await?;
     super::drives::put_a_drive_back(&cluster).await?;
     complete::wait_for_repairs(&cluster).await?;
     rot::one_replica_rots(&cluster).await?;

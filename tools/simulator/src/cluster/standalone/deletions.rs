@@ -89,11 +89,13 @@ async fn expire_and_crash(sole: Rc<SoleNode>, operation: u64, crash: Crash) -> b
 #[test]
 fn a_crash_anywhere_in_retention_leaves_a_log_that_is_readable_from_its_start_offset() {
     let mut crashes = 0;
-    for (operation, crash) in (1..60).flat_map(|at| [(at, Crash::Kill), (at, Crash::PowerCut)]) {
+    // The erasure of the WAL runs at the same time, and has about as many operations.
+    for (operation, crash) in (1..130).flat_map(|at| [(at, Crash::Kill), (at, Crash::PowerCut)]) {
         let sole = SoleNode::for_test(operation, DiskFaults::default(), |plan| {
             plan.features = Features::of(&[Feature::Retention]);
             (plan.topics, plan.producer_features) = (Vec::new(), Vec::new());
             (plan.checkpoint_ms, plan.value_bytes, plan.pipelining) = (100, 1_000, false);
+            plan.wal_file_bytes = 1 << 20;
         });
         let cluster = &sole.cluster;
         crashes += u64::from(cluster.world.run(expire_and_crash(sole.clone(), operation, crash)));

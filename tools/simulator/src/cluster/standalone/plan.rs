@@ -5,13 +5,14 @@ use crate::cluster::{Feature, Features, choice};
 use runtime::sim::World;
 
 /// The features of a single node, and the percentage of seeds that have each.
-const FEATURES: [(Feature, u64); 8] = [
+const FEATURES: [(Feature, u64); 9] = [
     (Feature::Retention, 33),
     (Feature::Memory, 10),
     (Feature::Extents, 50),
     (Feature::Balancing, 25),
     (Feature::ConnectionMoves, 33),
     (Feature::FetchSessions, 50),
+    (Feature::Erasure, 25),
     (Feature::Watermarks, 25),
     (Feature::Complete, 100),
 ];
