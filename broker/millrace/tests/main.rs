@@ -27,6 +27,7 @@ mod drives;
 mod durability;
 #[cfg(all(not(simulation), not(feature = "glommio")))]
 mod embedded;
+mod erasure;
 mod failing_disk;
 mod file_access;
 mod flight_recorder;
