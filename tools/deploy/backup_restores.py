@@ -60,7 +60,7 @@ def restore_points(page: Runbook, network: Network) -> Iterator[str]:
     yield "any other time cuts by the timestamps, and the report names what is left out"
 
     expect(point in complete_points(site), True)
-    follow(site, page, "The grace period", "purge", "--yes")
+    follow(site, page, "Erase deleted records", "purge", "--yes")
     eventually(lambda: expect(point in complete_points(site), False), site[1].node)
     expect_mention(rejection(site, f"millrace restore {STORE} --topic orders --suffix .gone --until {point}"), "orders")
     expect("orders.gone" in site.type("millrace topic list"), False)

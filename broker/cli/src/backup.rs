@@ -12,6 +12,7 @@ use client::{
 use serde_json::json;
 
 use crate::backup_points::{self, UNCHECKED};
+use crate::backup_purge;
 use crate::backup_secrets;
 use crate::backup_survey::BackupSurvey;
 use crate::command::{Connect, Output};
@@ -20,7 +21,6 @@ use crate::output::{self, number_or_dash};
 use crate::position;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
-const PURGE_TIMEOUT: Duration = Duration::from_secs(120);
 const INCOMPLETE: &str = "the backup is not complete";
 /// The restore points that `backup now` makes until compaction or retention spares one.
 const POINTS_MAX: usize = 10;
@@ -63,6 +63,9 @@ pub enum Command {
         /// If several deleted topics had this name, purge them all
         #[arg(long)]
         all: bool,
+        /// Give up waiting after this long
+        #[arg(long, default_value = "10m", value_name = "DURATION", value_parser = position::duration)]
+        timeout: Duration,
         #[command(flatten)]
         connect: Connect,
     },
@@ -76,13 +79,15 @@ pub fn run(command: Command) -> Result<()> {
             let found = backup_points::fetch(&mut connect.client()?, 0, &[])?;
             backup_points::print(found, connect.output == Output::Json)
         }
-        Command::Purge { topic, all, connect } => purge(&connect, &topic, all),
+        Command::Purge { topic, all, timeout, connect } => {
+            backup_purge::run(&connect, &topic, all, timeout)
+        }
     }
 }
 
 /// Makes the leaders look for objects that the store has lost.
 #[derive(Clone, Copy)]
-struct Check<'a> {
+pub(crate) struct Check<'a> {
     /// An earlier check does not count.
     since: Instant,
     /// All if it is empty.
@@ -90,7 +95,7 @@ struct Check<'a> {
 }
 
 /// Collects the reports of all live nodes.
-fn survey_nodes(
+pub(crate) fn survey_nodes(
     client: &mut Client,
     check: Option<Check<'_>>,
 ) -> Result<BackupSurvey, ClientError> {
@@ -269,76 +274,8 @@ fn make_point(client: &mut Client, deadline: Instant, is_whole: bool) -> Result<
     Ok(time_ms)
 }
 
-fn purge(connect: &Connect, topic: &str, all: bool) -> Result<()> {
-    let mut client = connect.client()?;
-    let deleted = backup_points::fetch(&mut client, UNCHECKED, &[])?.deleted;
-    let deleted = deleted.iter().filter(|it| it.backup.topic == topic).count()
-        + usize::from(crate::deletions::is_uploading(&mut client, topic)?);
-    let exists = BackupSurvey::new(&mut client)?.topics.contains_key(topic);
-    let subject = match (deleted, exists) {
-        (0, false) => bail!(
-            "the store has no deleted topic {topic}, and no topic has that name; see `millrace \
-             backup list`"
-        ),
-        (2.., _) if !all => bail!(
-            "nothing was purged: {deleted} deleted topics had the name {topic}; see `millrace \
-             backup list`, and repeat with --all if you need none of them"
-        ),
-        (0, true) => format!("the deleted records of topic {topic}"),
-        (_, false) => format!("the deleted topic {topic}"),
-        (_, true) => {
-            format!("the deleted topic {topic} and the deleted records of the present one")
-        }
-    };
-    connect.confirm(&format!("purge the backup of {subject}"))?;
-    let (since, failure) = (Instant::now(), "the purge is not complete");
-    if deleted > 0 {
-        until(since + PURGE_TIMEOUT, failure, || {
-            on_steward(&mut client, |store, node| store.purge(node, topic))
-        })?;
-    }
-    if exists {
-        until(Instant::now() + PURGE_TIMEOUT, failure, || purge_live(&mut client, topic, since))?;
-    }
-    let report =
-        json!({"action": "purged", "topic": topic, "deleted_topics": deleted, "exists": exists});
-    let rest = match exists {
-        true => {
-            ", except those in an object with present records, or in the current copy of a \
-             compacted partition"
-        }
-        false => "",
-    };
-    output::done(connect.output, &format!("purged the backup of {subject}{rest}"), &report)
-}
-
-/// Has each leader of a topic purge its partitions. Returns what is pending.
-fn purge_live(
-    client: &mut Client,
-    topic: &str,
-    since: Instant,
-) -> Result<Option<String>, ClientError> {
-    let (survey, mut pending) = (survey_nodes(client, None)?, None);
-    let mut requests = BTreeMap::<i32, Vec<i32>>::new();
-    for (index, report) in (0..).zip(survey.topics.get(topic).into_iter().flatten()) {
-        match report {
-            Some((node, _)) => requests.entry(*node).or_default().push(index),
-            None => pending = Some(format!("{topic}-{index} has no leader")),
-        }
-    }
-    for (node, indexes) in requests {
-        match RemoteStore::of(client).purge_live(node, topic, &indexes, since.elapsed()) {
-            Err(error) if error.is_transient() => pending = Some(error.to_string()),
-            // A leader of release 0.4 does not know the request, and keeps no deleted records.
-            Err(error) if error.code() == Some(ErrorCode::InvalidRequest) => {}
-            done => done?,
-        }
-    }
-    Ok(pending)
-}
-
 /// Repeats a step until nothing is pending. The step returns what is.
-fn until(
+pub(crate) fn until(
     deadline: Instant,
     failure: &'static str,
     mut step: impl FnMut() -> Result<Option<String>, ClientError>,
@@ -423,7 +360,7 @@ fn is_not_admitted(error: &ClientError) -> bool {
 }
 
 /// Sends every node a request that only the steward of the store accepts. Returns what is pending.
-fn on_steward(
+pub(crate) fn on_steward(
     client: &mut Client,
     mut request: impl FnMut(&mut RemoteStore<'_>, i32) -> Result<(), ClientError>,
 ) -> Result<Option<String>, ClientError> {

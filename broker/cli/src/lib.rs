@@ -11,6 +11,7 @@
 mod acl;
 mod backup;
 mod backup_points;
+mod backup_purge;
 mod backup_secrets;
 mod backup_survey;
 mod balance;

@@ -45,7 +45,7 @@ impl<'a> OwnRecords<'a> {
         for block in &upload.blocks {
             let offsets = std::mem::replace(&mut base_offset, block.end_offset)..block.end_offset;
             let is_expired = offsets.start < self.partition.state().earliest_offset();
-            if block.bytes > 0 && !is_expired && self.checksum(offsets).await? != Some(block.crc) {
+            if block.bytes > 0 && !is_expired && !self.has_block(offsets, block.crc).await? {
                 return Ok(false);
             }
         }
@@ -71,8 +71,13 @@ impl<'a> OwnRecords<'a> {
         index.map_err(|_| StoreError::Failed(format!("the parts of {name} cannot be read")))
     }
 
-    /// The CRC-32C of the batches at `offsets`; `None` if some are lost.
-    async fn checksum(&mut self, mut offsets: Range<i64>) -> Result<Option<u32>, StoreError> {
+    /// Whether the batches at `offsets` have this CRC-32C. A batch in which the log start offset lies may
+    /// have lost its front in either copy, so its block counts as expired.
+    async fn has_block(
+        &mut self,
+        mut offsets: Range<i64>,
+        expected: u32,
+    ) -> Result<bool, StoreError> {
         let mut crc = 0;
         while !offsets.is_empty() {
             let is_local = offsets.start >= self.partition.state().log_start_offset();
@@ -80,17 +85,20 @@ impl<'a> OwnRecords<'a> {
                 true => Some(self.read_local(offsets.clone()).await?),
                 false => self.read_remote(offsets.start).await?,
             };
-            let Some(ReadBatches { bytes, next_offset }) = read else { return Ok(None) };
+            let Some(ReadBatches { bytes, next_offset }) = read else { return Ok(false) };
             let mut position = 0;
             for header in record::batches(&bytes).map_while(Result::ok).map(|it| it.header) {
                 if header.next_offset() > offsets.start && header.base_offset < offsets.end {
+                    if header.base_offset < self.partition.state().earliest_offset() {
+                        return Ok(true);
+                    }
                     crc = record::crc32c_append(crc, &bytes[position..position + header.size]);
                 }
                 position += header.size;
             }
             offsets.start = next_offset;
         }
-        Ok(Some(crc))
+        Ok(crc == expected)
     }
 
     async fn read_local(&self, offsets: Range<i64>) -> Result<ReadBatches, StoreError> {

@@ -14,9 +14,10 @@ use metadata::{FormatVersion, PartitionId, TopicId};
 use remote_log::{Manifest, ManifestName, StoreError};
 use runtime::Mutant;
 use runtime::task::compute;
-use runtime::time::{Instant, sleep};
+use runtime::time::sleep;
 
 use crate::catalog::{list_manifests, read_manifest};
+use crate::purge::Purges;
 use crate::store::Store;
 
 /// A partition at the horizon. The default keeps everything.
@@ -47,36 +48,20 @@ pub(crate) struct PartitionGrace {
     pub horizon: Horizon,
     /// The least end of the remote segments that only restore points keep.
     pub first_retained_end: Option<i64>,
-    /// The log start offset when an operator last asked for a purge that is not finished.
-    purge_start: Option<i64>,
-    /// When the last finished purge began.
-    purged_at: Option<Instant>,
+    pub purges: Purges,
 }
 
 impl PartitionGrace {
     /// The horizon that permits deletions now.
     pub fn effective(&self) -> Horizon {
-        self.purge_start.map_or(self.horizon, |start| Horizon {
-            start_offset: start.max(self.horizon.start_offset),
+        self.purges.pending().map_or(self.horizon, |purge| Horizon {
+            start_offset: purge.start.max(self.horizon.start_offset),
             ..Horizon::NOW
         })
     }
 
-    /// Whether a purge has finished that began at most `age_max` ago. If not, one becomes due.
-    pub fn require_purge(&mut self, age_max: Duration, start: i64, now: Instant) -> bool {
-        let is_done = self.purged_at.is_some_and(|at| now.saturating_duration_since(at) <= age_max);
-        if !is_done {
-            self.purge_start = Some(start);
-        }
-        is_done
-    }
-
     pub fn is_purging(&self) -> bool {
-        self.purge_start.is_some()
-    }
-
-    pub fn purged(&mut self, began: Instant) {
-        (self.purge_start, self.purged_at) = (None, Some(began));
+        self.purges.pending().is_some()
     }
 }
 
@@ -166,17 +151,5 @@ mod tests {
         assert!(horizon.has_passed(50, 10, 50), "the successor serves every point since then");
         assert!(!horizon.has_passed(50, 20, 50), "but not if it begins after a trim");
         assert!(!Horizon::default().has_passed(50, 50, 50));
-    }
-
-    #[test]
-    fn a_purge_covers_only_what_was_deleted_before_its_last_request() {
-        let (mut grace, at, ns) =
-            (PartitionGrace::default(), Instant::from_nanos, Duration::from_nanos);
-        assert!(!grace.require_purge(ns(0), 5, at(10)) && !grace.require_purge(ns(1), 9, at(11)));
-        assert_eq!(grace.effective().start_offset, 9);
-        grace.purged(at(12));
-        assert!(grace.require_purge(ns(3), 9, at(13)));
-        assert_eq!(grace.effective(), Horizon::default());
-        assert!(!grace.require_purge(ns(0), 9, at(14)), "a later command");
     }
 }

@@ -30,7 +30,8 @@
 //! | `reindex.rs` | rebuilds an index whose object is missing or corrupt |
 //! | `collect.rs`, `duplicate.rs` | delete expired segments and orphans from the bucket |
 //! | `inventory.rs` | records the uploads of a history that is abandoned |
-//! | `grace.rs`, `purge.rs` | keep obsolete objects for the restore points; erase them on request |
+//! | `grace.rs` | keeps obsolete objects for the restore points |
+//! | `purge/` | erases deleted records on request |
 //! | `release.rs` | gives up local copies, and repeats uploads that the store has lost |
 //! | `low_space.rs`, `headroom.rs` | request early releases for a drive that is nearly full |
 //! | `audit.rs` | finds lost parts by their sizes in a listing |
@@ -83,8 +84,8 @@ mod window;
 pub use backup::{AuditRequest, BackupStatus, Destination, backup_statuses, request_uploads};
 pub use catalog::{
     CatalogWriter, CustodyError, ManifestDemand, SecretsState, StoredPoints, confirm_store,
-    purge_deleted_topic, remove_unknown_objects, restore_points, secrets_key, stored_secrets,
-    unknown_objects, write_catalogs,
+    end_uploads_of_deleted, purge_deleted_topic, remove_unknown_objects, restore_points,
+    secrets_key, stored_secrets, unknown_objects, write_catalogs,
 };
 pub use catalog::{StoredGroups, stored_groups};
 pub use purge::purge_partitions;

@@ -57,8 +57,18 @@ pub(crate) struct Throttle {
 impl Throttle {
     /// Waits until the earlier transfers are paid for, or the rate is changed.
     pub async fn admit(&self, bytes: usize, bytes_per_second: impl Fn() -> u64) {
+        self.admit_while(bytes, bytes_per_second, || true).await;
+    }
+
+    /// Like [`Throttle::admit`], but also returns when the transfer is no longer wanted.
+    pub async fn admit_while(
+        &self,
+        bytes: usize,
+        bytes_per_second: impl Fn() -> u64,
+        is_wanted: impl Fn() -> bool,
+    ) {
         const RECHECK_INTERVAL: Duration = Duration::from_secs(1);
-        loop {
+        while is_wanted() {
             let ((bucket, charged), rate) = (self.debt.get(), bytes_per_second().max(1));
             let mut bucket = if charged == rate { bucket } else { TokenBucket::default() };
             bucket.refill(rate as f64, 0.0, Instant::now().since_origin());

@@ -117,11 +117,16 @@ async fn copy_remote_log(
         return Ok(epochs);
     }
     let last = partition.state().remote().and_then(|it| it.segments().back().copied());
-    let call = RemoteSegments { id: partition.id, last: last.map(|segment| segment.name) };
-    if let Some(Some((update, starts))) = part.peers.call(source, call, CALL_TIMEOUT).await {
-        change_remote(partition, |remote| remote.adopt(update));
-        part.scheduler.track(&partition.state());
-        starts.into_iter().for_each(|(epoch, start)| _ = epochs.assign(epoch, start));
+    for last in [last.map(|segment| segment.name), None] {
+        let call = RemoteSegments { id: partition.id, last };
+        let Some(Some((update, starts))) = part.peers.call(source, call, CALL_TIMEOUT).await else {
+            break;
+        };
+        if change_remote(partition, |remote| remote.adopt(update)) {
+            part.scheduler.track(&partition.state());
+            starts.into_iter().for_each(|(epoch, start)| _ = epochs.assign(epoch, start));
+            break;
+        }
     }
     // A source that has restarted since its description may know less than it did.
     match RemoteMark::of(partition).includes(mark) {

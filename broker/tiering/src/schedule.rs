@@ -10,6 +10,7 @@ use replica::Partition;
 use runtime::time::{Instant, wall_clock_ms};
 
 use crate::backup::BackupProgress;
+use crate::purge::Purge;
 use crate::state::{RemoteState, upload_start};
 
 /// The delay after a failed job doubles from the first value to the second.
@@ -56,6 +57,14 @@ impl Schedule {
     /// Whether an operator waits for this leader to purge the partition.
     pub fn is_purging(&self, id: PartitionId, leader_epoch: i32) -> bool {
         self.backup(id, leader_epoch, |it| it.grace.is_purging()) == Some(true)
+    }
+
+    /// The purge that the next job has to advance.
+    pub fn pending_purge(&self, id: PartitionId, leader_epoch: i32) -> Option<Purge> {
+        self.backup(id, leader_epoch, |it| {
+            it.grace.purges.drop_abandoned(Instant::now());
+            it.grace.purges.pending()
+        })?
     }
 
     /// Has the partition's directory listed in its next job.

@@ -28,6 +28,7 @@ use crate::findings::Findings;
 use crate::grace::GracePeriod;
 use crate::loader::Loader;
 use crate::omissions::OmissionFinder;
+use crate::purge::{Purger, Step};
 use crate::release::Releaser;
 use crate::retention::{apply_retention, is_roll_due};
 use crate::schedule::{BACKOFF_MAX, BACKOFF_MIN, Mark, Progress, Schedule};
@@ -79,6 +80,7 @@ pub(crate) struct Scheduler {
     pub cleanup: Cleanup,
     pub grace: GracePeriod,
     pub omissions: OmissionFinder,
+    pub purger: Purger,
 }
 
 impl Scheduler {
@@ -329,7 +331,7 @@ impl Scheduler {
         let mut outcome = Outcome::Idle;
         let job = Job { partition, leader_epoch: epoch, bucket: &bucket, dir: &dir };
         let is_released = self.release(job).await;
-        let purge = self.schedule.is_purging(id, epoch).then(Instant::now);
+        let purge = self.schedule.pending_purge(id, epoch);
         let mark = Mark::of(partition, &self.images.current());
         if self.schedule.update(id, |progress| progress.is_collection_due(partition, mark))
             == Some(true)
@@ -348,9 +350,12 @@ impl Scheduler {
         if !self.maintain_backup(job, mark).await {
             outcome = Outcome::Failed;
         }
-        if let Some(began) = purge.filter(|_| outcome == Outcome::Idle && partition.leads_in(epoch))
-        {
-            self.schedule.backup(id, epoch, |it| it.grace.purged(began));
+        if let Some(purge) = purge.filter(|_| outcome == Outcome::Idle) {
+            outcome = match self.purger.step(job, purge, mark).await {
+                Step::Advanced => Outcome::Advanced,
+                Step::Waiting => Outcome::Failed,
+                Step::Finished(_) => Outcome::Idle,
+            };
         }
         if !is_released {
             outcome = Outcome::Failed;
@@ -485,7 +490,7 @@ impl ColdLogs for Scheduler {
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Outcome {
     Idle,
-    /// A segment was uploaded, and more may follow.
+    /// A segment was uploaded or replaced, and more may follow.
     Advanced,
     Failed,
 }

@@ -22,6 +22,7 @@ use crate::lookup::TimestampSearch;
 use crate::low_space::{LowSpace, ReleaseLocal};
 use crate::omissions::OmissionFinder;
 use crate::peer_copy::RemoteLogCopier;
+use crate::purge::Purger;
 use crate::read::RemoteReader;
 use crate::reindex::Reindexer;
 use crate::release::Releaser;
@@ -114,5 +115,6 @@ pub(crate) fn scheduler(replicas: &ReplicaShard, client: Option<StoreClient>) ->
         flush_backlog: backlog.clone(), surveyor: part!(Surveyor: reader, collector, schedule),
         backups: part!(BackupWriter: images, flusher, uploader, collector, schedule),
         omissions: part!(OmissionFinder: salvage, releaser, schedule),
+        purger: part!(Purger: images, changes, collector, schedule, uploader),
         cleanup: part!(Cleanup: shard, images, collector, schedule)))
 }

@@ -32,6 +32,7 @@ use crate::changes::Changes;
 use crate::limits::{BLOCK_BYTES, PARTS_MAX, STEADY_PARTS, Throttle};
 use crate::object_writer::ObjectWriter;
 use crate::omissions::Omission;
+use crate::purge::without_records_before;
 use crate::salvage::{Salvage, Salvaged};
 use crate::schedule::Schedule;
 use crate::store::Store;
@@ -163,6 +164,15 @@ impl Uploader {
         };
         let written = write.await;
         upload.end(written).await?
+    }
+
+    /// Waits until the limit on the rate permits a part. Returns false if the leadership ends first.
+    pub async fn wait_for_rate(&self, bytes: usize, partition: &Partition, epoch: i32) -> bool {
+        let rate = || self.images.settings().remote.copy_bytes_per_second / self.shard.count as u64;
+        self.schedule.throttled.update(|count| count + 1);
+        self.throttle.admit_while(bytes, rate, || partition.leads_in(epoch)).await;
+        self.schedule.throttled.update(|count| count - 1);
+        partition.leads_in(epoch)
     }
 
     fn begin<'a>(
@@ -319,10 +329,9 @@ impl Upload<'_> {
         }
         drop(planned);
         let transfer = uploader.window.begin(bytes);
-        let rate = || uploader.images.settings().remote.copy_bytes_per_second / shard.count as u64;
-        uploader.schedule.throttled.update(|count| count + 1);
-        uploader.throttle.admit(bytes, rate).await;
-        uploader.schedule.throttled.update(|count| count - 1);
+        if !uploader.wait_for_rate(bytes, self.partition, self.index.name.leader_epoch).await {
+            return Err(ReadError::NotLeader.into());
+        }
         let (writer, key) = (self.writer.clone(), self.index.name.part_key(&self.dir, self.part));
         let (schedule, id) = (uploader.schedule.clone(), self.partition.id);
         let (leader_epoch, end) = (self.index.name.leader_epoch, self.offset);
@@ -345,10 +354,16 @@ impl Upload<'_> {
     ) -> Result<Option<i64>, ReadError> {
         let end = self.index.name.end_offset;
         while (block.bytes as usize) < BLOCK_BYTES && self.offset < end {
-            let read = match self.read(self.offset).await? {
+            let mut read = match self.read(self.offset).await? {
                 Salvaged::Batches(read) => read,
                 Salvaged::LostUntil(lost_until) => return Ok(Some(lost_until)),
             };
+            // The log start offset may lie within the first batch.
+            if self.offset == self.index.name.base_offset && !read.bytes.is_empty() {
+                let trimmed = without_records_before(read.bytes.clone(), self.offset).await;
+                // Records that cannot be parsed must not stop the uploads.
+                read.bytes = trimmed.unwrap_or(read.bytes);
+            }
             let mut expected = self.offset;
             for batch in record::batches(&read.bytes).map_while(Result::ok) {
                 let header = batch.header;

@@ -11,7 +11,7 @@ use protocol::messages::incremental_alter_configs_request::{
 use protocol::messages::{DescribeConfigsRequest, IncrementalAlterConfigsRequest};
 use protocol::store::{
     BACKUP, CATALOG, CHECKED_SINCE, CHECKED_WITHIN, CLEAN, CONFIRM, CREDENTIAL, DELETED, DELETION,
-    FORCE, KEY_FINGERPRINT, LIVE, OBJECT, OBJECTS_MAX, OPERATION, PARTITION, POINT, PURGE,
+    ERASE, FORCE, KEY_FINGERPRINT, LIVE, OBJECT, OBJECTS_MAX, OPERATION, PARTITION, POINT, PURGE,
     RESOURCE_TYPE, SECRETS, STEWARD, TOPIC, USERS, WHOLE, WITHIN,
 };
 pub use protocol::store::{
@@ -219,11 +219,40 @@ impl<'a> RemoteStore<'a> {
         indexes: &[i32],
         within: Duration,
     ) -> Result<(), ClientError> {
+        self.purge_partitions(PURGE, node, topic, indexes, within)
+    }
+
+    /// Like [`RemoteStore::purge_live`], but a node that would leave deleted records within an upload
+    /// rejects it with `InvalidRequest`. `PolicyViolation` names what cannot be erased.
+    pub fn erase_live(
+        &mut self,
+        node: i32,
+        topic: &str,
+        indexes: &[i32],
+        within: Duration,
+    ) -> Result<(), ClientError> {
+        self.purge_partitions(ERASE, node, topic, indexes, within)
+    }
+
+    /// Fails with a transient error until the node has stopped uploading a deleted topic of this name.
+    /// The other errors are those of [`RemoteStore::erase_live`].
+    pub fn end_uploads_of_deleted(&mut self, node: i32, topic: &str) -> Result<(), ClientError> {
+        perform(self.0.node(node)?, ERASE, [(DELETED, topic)].into_iter())
+    }
+
+    fn purge_partitions(
+        &mut self,
+        operation: &'static str,
+        node: i32,
+        topic: &str,
+        indexes: &[i32],
+        within: Duration,
+    ) -> Result<(), ClientError> {
         let within = within.as_millis().to_string();
         indexes.chunks(OBJECTS_MAX - 2).try_for_each(|indexes| {
             let texts = Vec::from_iter(indexes.iter().map(|index| format!("{topic} {index}")));
             let arguments = texts.iter().map(|it| (LIVE, &**it)).chain([(WITHIN, &*within)]);
-            perform(self.0.node(node)?, PURGE, arguments)
+            perform(self.0.node(node)?, operation, arguments)
         })
     }
 
@@ -280,7 +309,7 @@ fn perform<'a>(
     let what = || match operation {
         BACKUP => "request uploads".to_owned(),
         CATALOG => "write the catalogs".to_owned(),
-        PURGE => "purge a topic's backup".to_owned(),
+        PURGE | ERASE => "purge a topic's backup".to_owned(),
         USERS => "restore users".to_owned(),
         _ => format!("{operation} the object store"),
     };

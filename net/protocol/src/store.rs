@@ -16,7 +16,7 @@ use crate::Uuid;
 /// The config resource type, far from Kafka's own.
 pub const RESOURCE_TYPE: i8 = 79;
 
-/// [`CONFIRM`], [`CLEAN`], [`BACKUP`], [`CATALOG`], [`PURGE`] or [`USERS`].
+/// [`CONFIRM`], [`CLEAN`], [`BACKUP`], [`CATALOG`], [`PURGE`], [`ERASE`] or [`USERS`].
 pub const OPERATION: &str = "operation";
 /// Accepts the store as the cluster's own, although it lacks objects.
 pub const CONFIRM: &str = "confirm";
@@ -27,8 +27,13 @@ pub const BACKUP: &str = "backup";
 /// Writes the catalogs that the receiving node is responsible for.
 pub const CATALOG: &str = "catalog";
 /// Deletes the uploads of the deleted topics that [`DELETED`] names; only one node accepts that. With
-/// [`LIVE`], deletes what only restore points keep of partitions that the receiving node leads.
+/// [`LIVE`], erases the deleted records of partitions that the receiving node leads. Releases before
+/// 0.6 delete only whole uploads.
 pub const PURGE: &str = "purge";
+/// With [`LIVE`], a [`PURGE`] that releases before 0.6 reject. With [`DELETED`], fails with a retriable
+/// error until the receiving node has stopped uploading a deleted topic of that name. Both fail with
+/// `POLICY_VIOLATION` if something cannot be erased.
+pub const ERASE: &str = "erase";
 /// Creates the users of the given credentials, except those that exist.
 pub const USERS: &str = "users";
 

@@ -218,3 +218,9 @@ fn a_manifest_has_the_name_and_bytes_of_version_12() {
     assert_eq!(Manifest::decode(&object), Ok(manifest));
     assert_eq!(decode_object(&object), Ok(without_histories), "as release 0.5 reads it");
 }
+
+#[test]
+fn a_replacement_has_the_bytes_of_version_15() {
+    let replace = RemoteChange::ReplaceFirst { version: 9, segment: SEGMENT };
+    assert_eq!(body(&replace), [&[5, 9], &body(&SEGMENT)[..]].concat());
+}

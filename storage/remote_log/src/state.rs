@@ -5,7 +5,7 @@
 //!
 //! Invariants:
 //! - Segments are ordered by offset and do not overlap, and each ends after `start`.
-//! - `version` counts the uploads, clearings and rewinds that were ever committed.
+//! - `version` counts the uploads, replacements, clearings and rewinds that were ever committed.
 
 use std::collections::VecDeque;
 
@@ -43,6 +43,13 @@ pub enum RemoteChange {
     /// Uploads of the records before this offset may begin. The leader has marked the segments of
     /// other histories before. From format version 7 on.
     Begin(i64),
+    /// A purge has copied the first segment without its deleted records. From format version 15 on.
+    ReplaceFirst {
+        /// The version after this change.
+        version: u64,
+        /// The copy. It has the same end, and begins at a committed log start offset.
+        segment: RemoteSegment,
+    },
 }
 
 /// The remote segments of a partition.
@@ -143,8 +150,20 @@ impl RemoteLog {
                     self.bytes -= u64::from(last.bytes);
                 }
             }
-            RemoteChange::Add { .. } | RemoteChange::Clear { .. } | RemoteChange::Rewind { .. } => {
+            RemoteChange::ReplaceFirst { version, segment } if version > self.version => {
+                self.version = version;
+                self.advance_start(segment.name.base_offset);
+                if let Some(first) = self.segments.front_mut()
+                    && first.name.end_offset == segment.name.end_offset
+                {
+                    self.bytes = self.bytes - u64::from(first.bytes) + u64::from(segment.bytes);
+                    *first = segment;
+                }
             }
+            RemoteChange::Add { .. }
+            | RemoteChange::Clear { .. }
+            | RemoteChange::Rewind { .. }
+            | RemoteChange::ReplaceFirst { .. } => {}
             RemoteChange::Begin(end) => self.begin(end),
             RemoteChange::LocalStart(offset) => return self.end().map(|end| offset.min(end)),
         }
@@ -180,13 +199,14 @@ impl RemoteLog {
         RemoteUpdate { version, start, after, segments: segments.copied().collect() }
     }
 
-    /// Adopts another replica's state if it is newer. Returns false if this state has changed
-    /// since the update was requested, so that the update does not fit.
+    /// Adopts another replica's state if it is newer. Returns false if only the whole list will do: this
+    /// state has changed since the update was requested, or an earlier segment may have been replaced.
     pub fn adopt(&mut self, update: RemoteUpdate) -> bool {
         if update.version > self.version {
+            let has_only_added = update.version - self.version == update.segments.len() as u64;
             match update.after {
                 None => (self.segments, self.bytes) = (VecDeque::new(), 0),
-                last if last == self.segments.back().map(|it| it.name) => {}
+                last if has_only_added && last == self.segments.back().map(|it| it.name) => {}
                 Some(_) => return false,
             }
             self.version = update.version;
@@ -209,13 +229,15 @@ mod tests {
         RemoteChange::Add { version, log_start, segment }
     }
 
-    /// Uploads, local retention, a clearing, uploads that overlap the cleared ones, and a rewind.
+    /// Uploads, local retention, a clearing, uploads that overlap the cleared ones, a rewind and a purge.
     fn history() -> Vec<RemoteChange> {
         let (local, clear) = (RemoteChange::LocalStart(10), RemoteChange::Clear { version: 4 });
         let early = [add(1, 0..10, 0), add(2, 10..20, 0), local, add(3, 20..30, 0), clear];
         let later = [add(5, 10..25, 10), add(6, 25..40, 25), add(7, 40..50, 25)];
         let again = [RemoteChange::Rewind { version: 8, offset: 40 }, add(9, 40..45, 25)];
-        [&early[..], &later, &again].concat()
+        let RemoteChange::Add { version, segment, .. } = add(10, 30..40, 30) else { panic!() };
+        let purge = [RemoteChange::ReplaceFirst { version, segment }];
+        [&early[..], &later, &again, &purge].concat()
     }
 
     fn after(changes: &[RemoteChange]) -> RemoteLog {
@@ -227,7 +249,8 @@ mod tests {
     #[test]
     fn replaying_any_suffix_changes_nothing() {
         let whole = after(&history());
-        assert_eq!((whole.start(), whole.end(), whole.bytes()), (25, Some(45), 200));
+        assert_eq!((whole.start(), whole.end(), whole.bytes()), (30, Some(45), 200));
+        assert_eq!(whole.segments()[0].name.base_offset, 30);
         for from in 0..history().len() {
             assert_eq!(after(&[&history()[..], &history()[from..]].concat()), whole);
         }
@@ -240,7 +263,9 @@ mod tests {
             for older in 0..=newer {
                 let mut replica = after(&history()[..older]);
                 let last = replica.segments().back().map(|it| it.name);
-                assert!(replica.adopt(source.update_after(last)));
+                let fits = replica.adopt(source.update_after(last));
+                assert!(fits || newer > 8, "only a rewind or a purge takes the whole list");
+                assert!(fits || replica.adopt(source.update_after(None)));
                 assert_eq!(replica, source, "from {older} to {newer}");
             }
         }

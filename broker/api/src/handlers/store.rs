@@ -16,18 +16,18 @@ use protocol::messages::incremental_alter_configs_response::AlterConfigsResource
 use protocol::messages::{DescribeConfigsResponse, IncrementalAlterConfigsResponse};
 use protocol::store::{
     BACKUP, BackupMode, CATALOG, CHECKED_SINCE, CHECKED_WITHIN, CLEAN, CONFIRM, CREDENTIAL,
-    DELETED, DELETION, DeletedBackup, FORCE, KEY_FINGERPRINT, LIVE, ListedDeletion, ListedPoint,
-    OBJECT, OBJECTS_MAX, OPERATION, PARTITION, POINT, PURGE, PartitionBackup, RESOURCE_TYPE,
-    RestorePoint, SECRETS, STEWARD, StoredSecrets, TOPIC, TopicDeletion, USERS, UploadLoss, WHOLE,
-    WITHIN,
+    DELETED, DELETION, DeletedBackup, ERASE, FORCE, KEY_FINGERPRINT, LIVE, ListedDeletion,
+    ListedPoint, OBJECT, OBJECTS_MAX, OPERATION, PARTITION, POINT, PURGE, PartitionBackup,
+    RESOURCE_TYPE, RestorePoint, SECRETS, STEWARD, StoredSecrets, TOPIC, TopicDeletion, USERS,
+    UploadLoss, WHOLE, WITHIN,
 };
 use protocol::{ErrorCode, Uuid};
 use security::Operation;
 use tiering::{
     AuditRequest, BackupStatus, CatalogWriter, CustodyError, Destination, ManifestDemand,
-    SecretsState, StoredPoints, backup_statuses, confirm_store, purge_deleted_topic,
-    purge_partitions, remove_unknown_objects, request_uploads, restore_points, stored_secrets,
-    unknown_objects, write_catalogs,
+    SecretsState, StoredPoints, backup_statuses, confirm_store, end_uploads_of_deleted,
+    purge_deleted_topic, purge_partitions, remove_unknown_objects, request_uploads, restore_points,
+    stored_secrets, unknown_objects, write_catalogs,
 };
 
 use super::access::outcome::{ApiError, Outcome, fields, invalid, wire};
@@ -46,6 +46,7 @@ impl KafkaCode for CustodyError {
             | CustodyError::StoreIsOlder(_)
             | CustodyError::NotAdmitted
             | CustodyError::Format
+            | CustodyError::Remains(_)
             | CustodyError::Unused => ErrorCode::PolicyViolation,
         }
     }
@@ -233,7 +234,7 @@ async fn perform(
             let as_steward = values(STEWARD).any(|it| it == "true");
             Ok(write_catalogs(&catalog, as_steward.then_some(demand)).await?)
         }
-        Some(PURGE) if values(LIVE).next().is_some() => {
+        Some(PURGE | ERASE) if values(LIVE).next().is_some() => {
             let partitions: Option<Vec<_>> = values(LIVE).map(parse_partition).collect();
             let within_ms = values(WITHIN).next().and_then(|it| it.parse().ok());
             let (partitions, within_ms) = partitions.zip(within_ms).ok_or_else(|| {
@@ -245,9 +246,15 @@ async fn perform(
             let topic = values(DELETED).next().ok_or_else(|| invalid("A purge needs a topic."))?;
             Ok(purge_deleted_topic(&catalog, topic.to_owned()).await?)
         }
+        Some(ERASE) => {
+            let topic =
+                values(DELETED).next().ok_or_else(|| invalid("An erasure needs a topic."))?;
+            Ok(end_uploads_of_deleted(&catalog, topic.to_owned()).await?)
+        }
         Some(USERS) => scram::restore(ctx, values(CREDENTIAL).map(str::to_owned).collect()).await,
         _ => Err(invalid(
-            "The operation on the object store is confirm, clean, backup, catalog, purge or users.",
+            "The operation on the object store is confirm, clean, backup, catalog, purge, erase or \
+             users.",
         )),
     }
 }

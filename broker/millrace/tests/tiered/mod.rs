@@ -11,6 +11,7 @@ mod manifests;
 mod omissions;
 mod ownership;
 mod point_in_time;
+mod purge;
 mod remains;
 mod restore;
 mod running_clients;

@@ -74,10 +74,12 @@ pub(crate) fn reach(start: i64, segments: impl IntoIterator<Item = SegmentName>)
 }
 
 /// The uploads that have an index, with the size of their parts, by descending end and leader epoch.
+/// The copy of a purge precedes its original, which may be half deleted.
 pub(crate) fn indexed(stored: &BTreeMap<SegmentName, StoredSegment>) -> Vec<(SegmentName, u64)> {
     let indexed = stored.iter().filter(|(_, it)| it.has_index);
     let mut indexed = Vec::from_iter(indexed.map(|(name, it)| (*name, it.bytes)));
-    indexed.sort_by_key(|(name, _)| Reverse((name.end_offset, name.leader_epoch)));
+    indexed
+        .sort_by_key(|(name, _)| Reverse((name.end_offset, name.leader_epoch, name.base_offset)));
     indexed
 }
 

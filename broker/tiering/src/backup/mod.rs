@@ -10,7 +10,7 @@
 //!   marker of a record that it has.
 //! - Only the leader that began a generation extends it until it is usable.
 //! - The usable generation with the greatest name is the backup. Its segments are deleted only once
-//!   the log start offset has passed them, so an index always has its parts.
+//!   the log start offset has passed them, or a purge has copied their present records.
 //! - Expired segments and replaced generations stay for the grace period (`grace.rs`).
 //! - A generation that does not match the log is never extended, and only an operator deletes it.
 //!
@@ -39,9 +39,10 @@ mod writer;
 pub(crate) use alerts::Alerts;
 pub(crate) use cleanup::Cleanup;
 pub use commands::{AuditRequest, backup_statuses, request_uploads};
+pub(crate) use generations::{chain_back, indexed};
 pub use policy::Destination;
 pub(crate) use policy::Policy;
 pub(crate) use progress::{BackupProgress, Job};
 pub use status::BackupStatus;
-pub(crate) use survey::Surveyor;
+pub(crate) use survey::{Surveyor, confirm_leader};
 pub(crate) use writer::BackupWriter;

@@ -36,6 +36,7 @@ pub(crate) struct Job<'a> {
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Begun {
     pub name: GenerationName,
+    pub at: Instant,
     pub at_ms: i64,
     pub cleaned_offset: i64,
     pub purge_offset: i64,
@@ -135,8 +136,16 @@ impl BackupProgress {
             (it.is_usable() || is_own && !it.has_holes)
                 && !self.omissions.all.iter().any(is_repaired)
                 && self.outrun != Some(it.name)
+                && !self.is_outdated(it)
                 && it.end().is_none_or(|end| end >= start)
         })
+    }
+
+    /// Whether a purge has to replace the generation, which may have records that compaction has removed.
+    pub fn is_outdated(&self, generation: &Generation) -> bool {
+        let begun = self.begun.filter(|it| it.name == generation.name);
+        let purge = self.grace.purges.pending().filter(|it| it.is_compacted);
+        purge.is_some_and(|purge| begun.is_none_or(|it| it.at < purge.requested_at))
     }
 
     /// The first offset that a restore would lack; `None` until the store was read at `mark`.

@@ -31,7 +31,7 @@ pub(super) async fn segments_of(
 }
 
 /// Fails unless no later leader can have seen the store before this call.
-pub(super) async fn confirm_leader(collector: &Collector, job: Job<'_>) -> Result<(), StoreError> {
+pub(crate) async fn confirm_leader(collector: &Collector, job: Job<'_>) -> Result<(), StoreError> {
     match collector.is_sole_leader(job.partition, job.leader_epoch).await {
         true => Ok(()),
         false => Err(StoreError::Failed("the leadership is not confirmed".to_owned())),
@@ -112,9 +112,11 @@ impl Surveyor {
             Ok(batches) => {
                 let own = batches.first().and_then(|it| BatchHeader::parse_prefix(it).ok());
                 let own = own.filter(|it| it.base_offset < end && it.records_count > 0);
-                // Compaction rewrites batches.
+                // Compaction rewrites batches, and so does a trim within one.
+                let start = job.partition.state().earliest_offset();
                 Ok(own.is_none_or(|it| {
-                    it.partition_leader_epoch == epoch && (it.crc == crc || is_compacted)
+                    let may_differ = is_compacted || it.base_offset < start;
+                    it.partition_leader_epoch == epoch && (it.crc == crc || may_differ)
                 }))
             }
             Err(ReadError::Corrupt | ReadError::OutOfRange) => Ok(true),

@@ -144,6 +144,7 @@ fn choose(
         let purge_offset = partition.state().purge().offset();
         progress.begun = Some(Begun {
             name,
+            at: Instant::now(),
             at_ms: wall_clock_ms(),
             cleaned_offset,
             purge_offset,

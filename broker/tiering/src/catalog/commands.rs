@@ -15,6 +15,7 @@ use super::manifest_writer::ManifestDemand;
 use super::settings::SecretsState;
 use super::writer::CatalogWriter;
 use crate::deletion::end_deletion;
+use crate::purge::uploads_deleted_topic;
 
 /// How long a description waits for the store.
 const READ_TIMEOUT: Duration = Duration::from_secs(5);
@@ -99,6 +100,43 @@ pub async fn restore_points(
         })
     };
     shard.on(METADATA_SHARD, read).await
+}
+
+/// Makes sure that this node writes no more records of a deleted topic of this name. The steward ends a
+/// deletion that is still uploading.
+///
+/// # Errors
+/// [`CustodyError::Purging`] until then. [`CustodyError::Remains`] if the store keeps a topic of this
+/// name that the cluster does not know.
+pub async fn end_uploads_of_deleted(
+    shard: &Rc<CatalogWriter>,
+    name: String,
+) -> Result<(), CustodyError> {
+    let end = move |there: Rc<CatalogWriter>| async move {
+        if there.steward.is_here() {
+            end_deletion(&there.writer, name.clone()).await.or(Err(CustodyError::Metadata))?;
+        }
+        if !there.steward.catch_up().await {
+            return Err(CustodyError::Metadata);
+        }
+        let image = there.writer.latest();
+        let is_deleting = image.topic(&name).is_some_and(|it| !it.is_visible());
+        if is_deleting || uploads_deleted_topic(&there, image).await {
+            return Err(CustodyError::Purging);
+        }
+
+        let Some(bucket) = there.bucket().filter(|_| there.steward.is_here()) else {
+            return Ok(());
+        };
+        match there.topics.unknown_named(&bucket, &name).await? {
+            None => Ok(()),
+            Some(dir) => Err(CustodyError::Remains(format!(
+                "the store keeps a topic {name} that this cluster does not know, in {dir}; delete \
+                 it with `millrace store clean`"
+            ))),
+        }
+    };
+    shard.on(METADATA_SHARD, end).await
 }
 
 /// Deletes the uploads of the deleted topics of this name, if this node is the steward. That includes

@@ -14,7 +14,7 @@ use bytes::Bytes;
 use cluster::MetadataWriter;
 use context::ShardContext;
 use metadata::{FormatVersion, Image, TopicId};
-use remote_log::{CatalogTopic, DeletedTopic, Layout, Manifest};
+use remote_log::{CatalogTopic, DeletedTopic, Layout, Manifest, decode_object};
 use runtime::Mutant;
 use runtime::task::yield_if_needed;
 use runtime::time::{Instant, sleep, wall_clock_ms};
@@ -218,6 +218,24 @@ impl DeletedTopics {
             tracing::info!(topic = name, "purged the uploads of a deleted topic");
         }
         Ok(())
+    }
+
+    /// The directory of a topic of this name that only `millrace store clean` deletes.
+    pub async fn unknown_named(
+        &self,
+        bucket: &Bucket,
+        name: &str,
+    ) -> Result<Option<String>, CustodyError> {
+        let absent = self.absent(bucket).await?;
+        for Absent { topic, .. } in absent.iter().filter(|it| it.is_kept || !it.is_deleted) {
+            let decode = |bytes: Bytes| decode_object::<CatalogTopic>(&bytes).ok();
+            let saved =
+                bucket.read_valid(&bucket.layout().saved_topic(topic.0), None, decode).await?;
+            if saved.is_some_and(|it| it.name == name) {
+                return Ok(Some(bucket.layout().topic(topic.0)));
+            }
+        }
+        Ok(None)
     }
 
     async fn collect(&self, bucket: &Bucket) -> Result<(), CustodyError> {

@@ -52,6 +52,9 @@ pub enum CustodyError {
     /// A purge was begun, or the node does not lead all its partitions.
     #[error("the leader has not finished the purge")]
     Purging,
+    /// A purge has finished, and could not erase what the sentence names.
+    #[error("{0}")]
+    Remains(String),
     /// The offsets of some groups cannot be read.
     #[error("a group coordinator is loading or has no leader; try again")]
     Groups,

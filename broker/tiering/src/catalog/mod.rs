@@ -19,8 +19,8 @@ mod stored_manifests;
 mod writer;
 
 pub use commands::{
-    StoredPoints, confirm_store, purge_deleted_topic, remove_unknown_objects, restore_points,
-    stored_secrets, unknown_objects, write_catalogs,
+    StoredPoints, confirm_store, end_uploads_of_deleted, purge_deleted_topic,
+    remove_unknown_objects, restore_points, stored_secrets, unknown_objects, write_catalogs,
 };
 pub use error::CustodyError;
 pub use lost_offsets::{StoredGroups, stored_groups};

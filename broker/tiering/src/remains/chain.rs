@@ -60,6 +60,13 @@ impl Chain {
         let mut uploads = stored_segments(bucket, &dir).await?;
         uploads.retain(|name, _| name.end_offset > start && !marked.contains(name));
         let mut candidates = uploads.clone();
+        // A purge may have been deleting an upload that it had copied.
+        let indexed = uploads.iter().filter(|(_, it)| it.has_index).map(|(name, _)| name);
+        for copy in indexed.filter(|it| it.base_offset <= start) {
+            candidates.retain(|it, _| {
+                it.end_offset != copy.end_offset || it.base_offset >= copy.base_offset
+            });
+        }
         // Only the reads of a tiered segment rebuild a lost index.
         candidates.retain(|_, it| it.has_index || is_tiered);
         loop {

@@ -1,0 +1,143 @@
+//! A purge erases deleted records that share an upload with present ones, or names what remains.
+
+use std::fs;
+
+use record::BatchBuilder;
+
+use super::backup::{RARELY, generations, restored};
+use super::site::{Site, objects, succeeds, wait_for_problem};
+use super::tiers::*;
+use crate::node::records::create;
+use crate::node::requests::{alter_topic, produce};
+use crate::node::segments::{fetch_keys, write_large, write_record};
+use crate::node::{Node, eventually};
+
+const SECRET: &str = "passport-number";
+
+/// A site with the default grace period.
+fn site() -> Site {
+    let mut site = Site::new();
+    site.settings.retain(|it| !it.starts_with("millrace.backup.deleted.retention.ms"));
+    site.settings.push("log.cleaner.backoff.ms=20".to_owned());
+    site
+}
+
+/// Stops the node first, so that no object is deleted during the search.
+fn has_secret(site: &Site, node: Node) -> bool {
+    assert!(node.stop().success());
+    let has_it = |bytes: &Vec<u8>| bytes.windows(SECRET.len()).any(|it| it == SECRET.as_bytes());
+    objects(&site.path("bucket")).values().any(has_it)
+}
+
+/// Writes offsets 0 to 9, and deletes the secrets. They are 0 to 2, in a batch that ends with 4.
+fn write_and_trim(node: &Node, is_uploaded_first: bool) {
+    let mut batch = BatchBuilder::new();
+    for value in [SECRET, SECRET, SECRET, "3", "4"] {
+        batch.push(1_000, None, Some(value.as_bytes()), &[]).unwrap();
+    }
+    assert_eq!(produce(&mut node.connect(), "t", [0], batch.finish().unwrap()), [0]);
+    write(&mut node.connect(), 5..10);
+    if is_uploaded_first {
+        succeeds(node, &["backup", "now"]);
+    }
+    succeeds(node, &["topic", "trim", "t", "--before", "3"]);
+}
+
+fn purge_fails_with(node: &Node, phrase: &str) {
+    let (is_ok, output) = millrace(node, &["backup", "purge", "t"]);
+    assert!(!is_ok && output.contains(phrase), "{output}");
+}
+
+#[test]
+fn a_purge_erases_the_front_of_a_batch_and_keeps_the_other_records() {
+    let cold = [RARELY[0], COLD[0], COLD[1], COLD[2], COLD[3]];
+    for (configs, is_uploaded_first) in [(&RARELY[..], true), (&RARELY, false), (&cold, true)] {
+        let site = site();
+        let (node, _log) = site.start("own");
+        create(&node, "t", 1, configs);
+        write_and_trim(&node, is_uploaded_first);
+        if configs == cold {
+            wait_until_cold(&mut node.connect(), 10);
+        }
+
+        let output = succeeds(&node, &["backup", "purge", "t"]);
+        assert!(!output.contains("except"), "{output}");
+        succeeds(&node, &["backup", "now"]);
+        assert!(!has_secret(&site, node));
+
+        // A new leader continues the same uploads.
+        let before = generations(&site);
+        let (node, _log) = site.start("own");
+        write(&mut node.connect(), 10..12);
+        succeeds(&node, &["backup", "now"]);
+        succeeds(&node, &["backup", "purge", "t"]);
+        assert_eq!(generations(&site), before);
+        assert_eq!(read(&node.address), Vec::from_iter(3..12));
+        assert_eq!(read(&restored(&site, "new", &[]).0.address), Vec::from_iter(3..12));
+    }
+}
+
+#[test]
+fn a_purge_replaces_the_copy_of_a_compacted_partition_unless_its_backup_is_off() {
+    let site = site();
+    let (node, _log) = site.start("own");
+    let compacted = [
+        RARELY[0],
+        ("cleanup.policy", "compact"),
+        ("internal.segment.bytes", "250000"),
+        ("min.cleanable.dirty.ratio", "0.01"),
+    ];
+    create(&node, "t", 1, &compacted);
+    write_record(&node.address, 0, 0, Some(SECRET.into()));
+    succeeds(&node, &["backup", "now"]);
+    write_record(&node.address, 0, 0, None);
+    eventually("the compaction", || {
+        write_large(&node.address, 1..3);
+        let mut client = node.client();
+        let records = client.reader("t", None, client::Start::Beginning).unwrap().read().unwrap();
+        (records[0].offset > 0).then_some(())
+    });
+
+    alter_topic(&node, "t", config::BACKUP_KEY, Some("-1"));
+    purge_fails_with(&node, "its backup is off");
+    alter_topic(&node, "t", config::BACKUP_KEY, Some("3600000"));
+    succeeds(&node, &["backup", "purge", "t"]);
+
+    let keys = fetch_keys(&mut node.connect(), 0);
+    assert!(!has_secret(&site, node));
+    assert_eq!(fetch_keys(&mut restored(&site, "new", &[]).0.connect(), 0), keys);
+}
+
+#[test]
+fn a_purge_names_unknown_uploads_until_they_are_cleaned() {
+    let site = site();
+    let (node, _log) = site.start("own");
+    create(&node, "t", 1, &RARELY);
+    write_and_trim(&node, true);
+    let marker = generations(&site).pop_first().unwrap().with_extension("kept");
+    fs::create_dir(&marker).unwrap();
+    fs::write(marker.join("exists"), "").unwrap();
+
+    purge_fails_with(&node, "millrace store clean");
+    wait_for_problem(&node, "unknown-objects");
+    succeeds(&node, &["store", "clean", "--yes"]);
+    succeeds(&node, &["backup", "purge", "t"]);
+    assert!(!has_secret(&site, node));
+}
+
+#[test]
+fn a_purge_of_a_deleted_topic_names_its_stray_and_can_be_repeated() {
+    let site = site();
+    let (node, _log) = site.start("own");
+    create(&node, "t", 1, &RARELY);
+    write_and_trim(&node, true);
+    node.client().delete_topic("t").unwrap();
+    let stray = site.path("own").join(format!("t-0.{:032x}-stray", 1));
+    fs::create_dir(&stray).unwrap();
+
+    let stray = stray.to_str().unwrap();
+    purge_fails_with(&node, &format!("millrace drive delete-stray 1 {stray}"));
+    assert!(logs(&site.path("bucket")).is_empty());
+    succeeds(&node, &["drive", "delete-stray", "1", stray, "--yes"]);
+    succeeds(&node, &["backup", "purge", "t"]);
+}

@@ -1,0 +1,197 @@
+//! Copies the upload in which the log start offset lies, without the records before that offset.
+//!
+//! The copy is made from the store, because a tiered partition may have no local records. It gets a
+//! new name, so an interruption leaves only an orphan.
+
+use bytes::Bytes;
+use context::MemoryShare;
+use local_store::cleaner::trimmed_batch;
+use metadata::FormatVersion;
+use record::{BatchError, BatchHeader};
+use remote_log::{BackupNote, Block, SegmentIndex, SegmentName, StoreError, encode_object};
+use runtime::task::compress;
+
+use crate::backup::Job;
+use crate::object_writer::ObjectWriter;
+use crate::release::is_intact;
+use crate::upload::Uploader;
+
+#[derive(Debug, thiserror::Error)]
+pub(super) enum CopyError {
+    #[error(transparent)]
+    Store(#[from] StoreError),
+    #[error(
+        "the upload {0} may have deleted records, and cannot be copied because it is corrupt or incomplete"
+    )]
+    Corrupt(String),
+}
+
+/// These batches without their records before `offset`. The last batch stays, if only as a header.
+pub(crate) async fn without_records_before(
+    batches: Bytes,
+    offset: i64,
+) -> Result<Bytes, BatchError> {
+    let mut rest = batches;
+    let mut first = BatchHeader::parse(&rest)?;
+    while first.next_offset() <= offset && first.size < rest.len() {
+        rest = rest.slice(first.size..);
+        first = BatchHeader::parse(&rest)?;
+    }
+    if first.base_offset >= offset {
+        return Ok(rest);
+    }
+
+    compress(move || {
+        let Some(mut trimmed) = trimmed_batch(&rest[..first.size], offset)? else {
+            return Ok(rest);
+        };
+        trimmed.extend_from_slice(&rest[first.size..]);
+        Ok(trimmed.into())
+    })
+    .await
+}
+
+/// An upload that holds the log start offset `start`.
+pub(super) struct Front<'a> {
+    job: Job<'a>,
+    /// The directory of the partition, or of a generation.
+    dir: &'a str,
+    start: i64,
+    index: SegmentIndex,
+    note: Option<BackupNote>,
+}
+
+impl<'a> Front<'a> {
+    pub async fn open(
+        job: Job<'a>,
+        dir: &'a str,
+        name: SegmentName,
+        start: i64,
+    ) -> Result<Front<'a>, CopyError> {
+        let decode = |bytes: Bytes| {
+            Some((SegmentIndex::decode(&bytes, name).ok()?, BackupNote::decode(&bytes, name).ok()))
+        };
+        let found = job.bucket.read_valid(&name.index_key(dir), None, decode).await?;
+        let (index, note) = found.ok_or_else(|| CopyError::Corrupt(name.dir(dir)))?;
+        Ok(Front { job, dir, start, index, note })
+    }
+
+    /// Releases before 0.6 uploaded the whole batch in which the log start offset lay.
+    pub async fn has_deleted_records(&self) -> Result<bool, CopyError> {
+        if self.index.name.base_offset < self.start {
+            return Ok(true);
+        }
+        if self.index.blocks[0].is_lost() {
+            return Ok(false);
+        }
+        let (bytes, trimmed) = self.read_first(self.index.blocks[0]).await?;
+        Ok(bytes != trimmed)
+    }
+
+    /// Writes the copy and reads it back. Returns its index, and the size of that object.
+    pub async fn copy(&self, uploader: &Uploader) -> Result<(SegmentIndex, usize), CopyError> {
+        let Job { partition, leader_epoch, bucket, .. } = self.job;
+        let partition = partition.clone();
+        let is_wanted = move || partition.leads_in(leader_epoch);
+        let writer = ObjectWriter::new(bucket.clone(), uploader.window.clone(), is_wanted);
+
+        let mut copy = self.empty_index();
+        let blocks = &self.index.blocks[self.index.block_of(self.start)..];
+        let mut number = 0;
+        for part in blocks.chunk_by(|a, b| !a.is_lost() && !b.is_lost() && a.part == b.part) {
+            if part[0].is_lost() {
+                copy.push_lost(part[0].end_offset);
+            } else {
+                self.copy_part(uploader, &writer, part, number, &mut copy).await?;
+                number += 1;
+            }
+        }
+
+        if uploader.images.current().format_version() >= FormatVersion::V14 {
+            for offsets in copy.lost() {
+                writer.put_empty(&copy.name.loss_key(self.dir, &offsets)).await?;
+            }
+        }
+        let encoded = match self.note {
+            // Its count of bytes stays, so the first segment seems to follow a longer one.
+            Some(note) => encode_object(&(&copy, note)),
+            None => encode_object(&copy),
+        };
+        writer.put_index(self.dir, &copy, encoded.clone()).await?;
+
+        let has_index = bucket.read_index(self.dir, copy.name).await?.is_some();
+        if !has_index || !is_intact(bucket, self.dir, &copy).await? {
+            return Err(StoreError::Failed(format!("{} cannot be read back", copy.name)).into());
+        }
+        Ok((copy, encoded.len()))
+    }
+
+    /// The index of the copy, before its first block.
+    fn empty_index(&self) -> SegmentIndex {
+        let name = SegmentName {
+            base_offset: self.start,
+            end_offset: self.index.name.end_offset,
+            leader_epoch: self.job.leader_epoch,
+            id: runtime::random::u64(),
+        };
+        let first_epoch = self.index.epoch_of(self.start).map(|epoch| (epoch, self.start));
+        let later_epochs = self.index.epochs.iter().filter(|(_, offset)| *offset > self.start);
+        let aborted = self.index.aborted.iter().filter(|it| it.last_offset >= self.start);
+        SegmentIndex {
+            name,
+            blocks: Vec::new(),
+            aborted: aborted.copied().collect(),
+            epochs: first_epoch.into_iter().chain(later_epochs.copied()).collect(),
+        }
+    }
+
+    async fn copy_part(
+        &self,
+        uploader: &Uploader,
+        writer: &ObjectWriter,
+        blocks: &[Block],
+        part: u32,
+        copy: &mut SegmentIndex,
+    ) -> Result<(), CopyError> {
+        let size = blocks.iter().map(|it| it.bytes as usize).sum();
+        let _permit = uploader.parts.acquire(1).await;
+        let _memory = uploader.shard.node.memory.reserve(MemoryShare::Remote, size);
+
+        let mut chunks = Vec::new();
+        let mut position = 0;
+        for &block in blocks {
+            let bytes = match copy.blocks.is_empty() {
+                true => self.read_first(block).await?.1,
+                false => self.read(block).await?,
+            };
+            let crc = record::crc32c(&bytes);
+            copy.blocks.push(Block { part, position, bytes: bytes.len() as u32, crc, ..block });
+            position += bytes.len() as u32;
+            chunks.push(bytes);
+        }
+
+        let Job { partition, leader_epoch, .. } = self.job;
+        if !uploader.wait_for_rate(position as usize, partition, leader_epoch).await {
+            return Err(StoreError::Failed("the leadership has ended".to_owned()).into());
+        }
+        uploader.window.wait_for_room().await;
+        let transfer = uploader.window.begin(position as usize);
+        Ok(writer.put_part(&copy.name.part_key(self.dir, part), chunks, transfer).await?)
+    }
+
+    /// The block with the log start offset: as it is, and without the deleted records.
+    async fn read_first(&self, block: Block) -> Result<(Bytes, Bytes), CopyError> {
+        let bytes = self.read(block).await?;
+        let trimmed = without_records_before(bytes.clone(), self.start).await;
+        Ok((bytes, trimmed.map_err(|_| self.corrupt())?))
+    }
+
+    async fn read(&self, block: Block) -> Result<Bytes, CopyError> {
+        let bytes = self.job.bucket.read_block(self.dir, self.index.name, block).await?;
+        bytes.ok_or_else(|| self.corrupt())
+    }
+
+    fn corrupt(&self) -> CopyError {
+        CopyError::Corrupt(self.index.name.dir(self.dir))
+    }
+}
