@@ -74,3 +74,27 @@ fn a_trim_a_tombstone_and_a_deletion_leave_the_value_in_no_file_also_of_a_node_t
         assert!(millrace(&cluster, &format!("consume {topic}"), "").contains("Oslo"), "{topic}");
     }
 }
+
+#[test]
+fn the_key_of_an_expired_tombstone_leaves_an_idle_topic_also_after_a_restart() {
+    let mut cluster = Cluster::start_with(short_periods);
+    let configs = [
+        ("cleanup.policy", "compact"),
+        ("max.compaction.lag.ms", "500"),
+        ("delete.retention.ms", "3000"),
+    ];
+    cluster.create_configured("users", 1, 3, &configs);
+    let records = format!("{SECRET}:Paris\nbob:Oslo\n{SECRET}:NULL\n");
+    millrace(&cluster, "produce users --key-separator : --null NULL", &records);
+    eventually("the topic is compacted", || {
+        (!millrace(&cluster, "consume users", "").contains("Paris")).then_some(())
+    });
+
+    let leader = cluster.leader("users", 0);
+    cluster.stop(leader);
+    cluster.restart(leader);
+    eventually("all nodes have erased the key", || {
+        (0..NODES).all(|node| !has_secret(&cluster, node)).then_some(())
+    });
+    assert!(millrace(&cluster, "consume users", "").contains("Oslo"));
+}

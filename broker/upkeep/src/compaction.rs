@@ -11,7 +11,8 @@
 //! `max.compaction.lag.ms` counts from the oldest record that was not compacted, wherever it is. An
 //! overdue record is flushed, its segment closed and a checkpoint written in the same round, even
 //! if the partition gets no more writes. Rounds are more frequent while a topic has a short lag,
-//! because people use it as an erasure deadline.
+//! because people use it as an erasure deadline. Such a topic also gets a pass when a tombstone has
+//! expired, and one after a start, which finds its tombstones.
 //!
 //! Tombstones and markers are removed only as far as the other replicas allow (`Purge`). A round
 //! first settles that for all due partitions, so that one checkpoint records their purge offsets.
@@ -244,11 +245,15 @@ impl Compactor {
         let ratio = partition.state().config().min_cleanable_dirty_ratio;
         let dirty = log.dirty().await?;
         let is_due = continues || dirty.overdue || dirty.bytes as f64 >= ratio * dirty.total as f64;
-        if dirty.bytes == 0 || !is_due {
+        let has_due_records = dirty.bytes > 0 && is_due;
+        if !has_due_records && dirty.expired_tombstone.is_none() {
             return Ok(None);
         }
+
         let purge_offset = self.raise_purge_offset(partition, now_ms).await;
-        Ok(Some(Pass { log, dirty_offsets: dirty.offsets, purge_offset }))
+        let may_purge = dirty.expired_tombstone.is_some_and(|offset| offset < purge_offset);
+        let pass = Pass { log, dirty_offsets: dirty.offsets, purge_offset };
+        Ok((has_due_records || may_purge).then_some(pass))
     }
 
     /// Asks the other replicas, and returns how far the next pass may purge.

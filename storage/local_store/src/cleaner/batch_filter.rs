@@ -34,6 +34,13 @@ pub enum Kept {
     Nothing,
 }
 
+/// A tombstone that compaction has retained. The one that expires first is the least.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Tombstone {
+    pub horizon_ms: i64,
+    pub offset: i64,
+}
+
 /// Applies the compaction rules to a sequence of batches.
 pub struct BatchFilter<M, A> {
     map: M,
@@ -42,6 +49,7 @@ pub struct BatchFilter<M, A> {
     purge_offset: i64,
     now_ms: i64,
     delete_retention_ms: i64,
+    next_tombstone: Option<Tombstone>,
     decompressor: Decompressor,
     compressor: Compressor,
 }
@@ -56,6 +64,7 @@ impl<M: Deref<Target = OffsetMap>, A: Deref<Target = AbortedBatches>> BatchFilte
             purge_offset: 0,
             now_ms,
             delete_retention_ms,
+            next_tombstone: None,
             decompressor: Decompressor::default(),
             compressor: Compressor::default(),
         }
@@ -65,6 +74,11 @@ impl<M: Deref<Target = OffsetMap>, A: Deref<Target = AbortedBatches>> BatchFilte
     /// start of the log.
     pub fn purge_before(&mut self, offset: i64) {
         self.purge_offset = offset.min(self.map.end_offset());
+    }
+
+    /// Of the tombstones that were retained so far, the one that expires first.
+    pub fn next_tombstone(&self) -> Option<Tombstone> {
+        self.next_tombstone
     }
 
     /// Filters the single batch in `bytes`. With `keep_header`, an empty batch is kept even if no
@@ -110,6 +124,10 @@ impl<M: Deref<Target = OffsetMap>, A: Deref<Target = AbortedBatches>> BatchFilte
             None if has_tombstone => Some(self.now_ms.saturating_add(self.delete_retention_ms)),
             horizon => horizon,
         };
+        if let Some(horizon_ms) = new_horizon.filter(|_| has_tombstone && !is_marker) {
+            let retained = Tombstone { horizon_ms, offset: header.last_offset() };
+            self.next_tombstone = Some(self.next_tombstone.unwrap_or(retained).min(retained));
+        }
         if kept.len() == header.records_count as usize
             && new_horizon == horizon
             && (header.records_count > 0 || keep_header)

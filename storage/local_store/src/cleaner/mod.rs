@@ -12,6 +12,6 @@ mod batch_filter;
 mod offset_map;
 mod transactions;
 
-pub use batch_filter::{BatchFilter, Kept, empty_batch, trimmed_batch};
+pub use batch_filter::{BatchFilter, Kept, Tombstone, empty_batch, trimmed_batch};
 pub use offset_map::OffsetMap;
 pub use transactions::AbortedBatches;

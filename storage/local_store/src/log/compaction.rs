@@ -19,7 +19,7 @@ use super::log_dir::LogDir;
 use super::partition_log::{Inner, Log};
 use super::segments::ClosedSegment;
 use super::state::LogState;
-use crate::cleaner::{AbortedBatches, BatchFilter, Kept, OffsetMap, empty_batch};
+use crate::cleaner::{AbortedBatches, BatchFilter, Kept, OffsetMap, Tombstone, empty_batch};
 
 /// A larger key map is freed on another thread; unmapping takes about 0.1 ms per MiB.
 const FREED_ON_SHARD_BYTES_MAX: usize = 4 << 20;
@@ -65,6 +65,9 @@ pub struct Dirty {
     pub offsets: u64,
     /// A dirty record is older than `max.compaction.lag.ms`: compact regardless of the ratio.
     pub overdue: bool,
+    /// With that limit, the offset of a tombstone that has expired. Its key may have to be erased
+    /// too, so compact even without dirty records, once the purge offset has passed it.
+    pub expired_tombstone: Option<i64>,
 }
 
 impl Log {
@@ -82,6 +85,10 @@ impl Log {
             let first_ms = first_timestamp(&self.dir, &oldest).await.unwrap_or(now_ms);
             found.overdue |= now_ms.saturating_sub(first_ms) > config.max_compaction_lag_ms;
         }
+
+        let has_deadline = config.max_compaction_lag_ms < i64::MAX;
+        let expired = self.inner.borrow().next_tombstone.filter(|it| it.horizon_ms <= now_ms);
+        found.expired_tombstone = expired.filter(|_| has_deadline).map(|it| it.offset);
         Ok(found)
     }
 
@@ -150,7 +157,10 @@ impl Log {
     ) -> Result<Compacted, LogError> {
         let segments = self.inner.borrow().compactible(bounds.stable_offset, now_ms);
         let (segments, is_corrupt) = self.inner.borrow().after_corruption(segments);
-        let Some(last) = segments.last() else { return Ok(Compacted::default()) };
+        let Some(last) = segments.last() else {
+            self.inner.borrow_mut().next_tombstone = None;
+            return Ok(Compacted::default());
+        };
         let end_offset = self.inner.borrow().segments.end_of(last.base_offset);
         let (aborted, producers) = self.scan_transactions(&segments, end_offset, now_ms).await?;
         let aborted_batches = Arc::new(AbortedBatches::new(&aborted));
@@ -171,10 +181,15 @@ impl Log {
         if map.bytes() > FREED_ON_SHARD_BYTES_MAX {
             runtime::task::compute(move || drop(map)).await;
         }
-        if let Err(error) = cleaned {
-            output.discard().await;
-            return Err(error);
-        }
+        let next_tombstone = match cleaned {
+            Ok(next_tombstone) => next_tombstone,
+            Err(error) => {
+                output.discard().await;
+                return Err(error);
+            }
+        };
+        // Another pass would not remove a tombstone after a corrupt segment.
+        self.inner.borrow_mut().next_tombstone = next_tombstone.filter(|_| !is_corrupt);
         self.inner.borrow_mut().segments.set_cleaned_offset(cleaned_offset);
         Ok(Compacted {
             cleaned_offset,
@@ -183,13 +198,14 @@ impl Log {
         })
     }
 
-    /// Filters every batch of `segments`, and replaces the segments that change.
+    /// Filters every batch of `segments`, and replaces the segments that change. Returns the retained
+    /// tombstone that expires first.
     async fn clean(
         &self,
         segments: &[ClosedSegment],
         mut filtering: Filtering,
         output: &mut CleanerOutput<'_>,
-    ) -> Result<(), LogError> {
+    ) -> Result<Option<Tombstone>, LogError> {
         for segment in segments {
             let end_offset = self.inner.borrow().segments.end_of(segment.base_offset);
             let mut scan = segment.scan(&self.dir).await?;
@@ -224,7 +240,8 @@ impl Log {
             }
             output.end_segment(last_batch);
         }
-        output.finish_group().await
+        output.finish_group().await?;
+        Ok(filtering.filter.next_tombstone())
     }
 }
 

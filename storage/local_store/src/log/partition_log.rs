@@ -33,6 +33,7 @@ use super::state::LogState;
 use super::store::LogStore;
 use super::surplus::Surplus;
 use crate::checkpoint::{ChangeMark, Tracked};
+use crate::cleaner::Tombstone;
 
 /// The parts of a log that are in memory. Each keeps its own invariants.
 pub(super) struct Inner {
@@ -52,6 +53,8 @@ pub(super) struct Inner {
     pub protected: LostRanges,
     /// This process has listed the directory and resumed the deletions of an earlier process.
     pub is_tidied: bool,
+    /// The compacted tombstone that expires first. Until a pass has looked, an expired one is assumed.
+    pub next_tombstone: Option<Tombstone>,
 }
 
 impl Inner {
@@ -71,6 +74,8 @@ impl Inner {
             surplus: None,
             protected: LostRanges::default(),
             is_tidied: false,
+            next_tombstone: (state.cleaned_offset > 0)
+                .then_some(Tombstone { horizon_ms: 0, offset: 0 }),
         }
     }
 }
