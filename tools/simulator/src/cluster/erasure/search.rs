@@ -1,4 +1,4 @@
-//! Searches the disks for erased values.
+//! Searches the disks and the object store for erased values.
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -44,6 +44,14 @@ pub fn find_on_disks(cluster: &Cluster, marks: &BTreeSet<Mark>) -> Option<String
                 Some(format!("{} on node {index} has the erased value {mark}", path.display()))
             })
         })
+    })
+}
+
+/// Describes the first object that has one of these values.
+pub fn find_in_store(cluster: &Cluster, marks: &BTreeSet<Mark>) -> Option<String> {
+    cluster.store.state().objects.iter().find_map(|(key, bytes)| {
+        let mark = marks_in(bytes).find(|mark| marks.contains(mark))?;
+        Some(format!("the object {key} has the erased value {mark}"))
     })
 }
 

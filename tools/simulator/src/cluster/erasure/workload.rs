@@ -9,11 +9,12 @@ use runtime::task::{Class, Task, spawn};
 use runtime::time::{sleep, timeout};
 
 use super::marks::{Mark, batch_of, marks_in};
-use super::search;
+use super::{purge, search};
 use crate::cluster::client::Client;
 use crate::cluster::features::Feature;
 use crate::cluster::partition_view::PartitionView;
 use crate::cluster::plan::Topic;
+use crate::cluster::tiered::backup;
 use crate::cluster::{Cluster, TopicPartition, faults, liveness, reassign, single_records, topics};
 use crate::shared::RETRY_PAUSE;
 
@@ -40,7 +41,8 @@ pub struct Eraser {
     /// The offset after the last acknowledged record of each topic.
     ends: BTreeMap<String, i64>,
     log_start: i64,
-    deleted_topics: usize,
+    created_topics: usize,
+    deleted_topics: Vec<String>,
     pub(super) erased: BTreeSet<Mark>,
 }
 
@@ -80,6 +82,9 @@ pub async fn finish(
         eraser.check_trimmed_replicas().await?;
         search::wait_until_erased(cluster, &eraser.erased).await?;
         cluster.mark("no disk had an erased value");
+        if purge::uses_store(&cluster.plan) {
+            eraser.purge_store(cluster).await?;
+        }
 
         eraser.check_trimmed_replicas().await?;
         eraser.wait_until_compacted().await
@@ -99,7 +104,8 @@ impl Eraser {
             keys: Vec::new(),
             ends: BTreeMap::new(),
             log_start: 0,
-            deleted_topics: 0,
+            created_topics: 0,
+            deleted_topics: Vec::new(),
             erased: BTreeSet::new(),
         };
 
@@ -118,7 +124,8 @@ impl Eraser {
         Ok(eraser)
     }
 
-    async fn create(&mut self, name: &str, configs: Vec<(&str, String)>) -> Result<(), String> {
+    async fn create(&mut self, name: &str, mut configs: Vec<(&str, String)>) -> Result<(), String> {
+        configs.extend(purge::configs(&self.client.cluster.plan, name != KEYS_TOPIC));
         let replication = self.client.cluster.nodes.len().min(3) as i16;
         self.client.create_configured(name, Topic { partitions: 1, replication }, configs).await
     }
@@ -182,12 +189,12 @@ impl Eraser {
     }
 
     pub(super) async fn delete_a_topic(&mut self) -> Result<(), String> {
-        if self.deleted_topics >= DELETED_TOPICS_MAX && !self.client.cluster.quiet.get() {
+        if self.created_topics >= DELETED_TOPICS_MAX && !self.client.cluster.quiet.get() {
             return Ok(());
         }
         let cluster = self.client.cluster.clone();
-        let name = format!("erased-whole{}", self.deleted_topics);
-        self.deleted_topics += 1;
+        let name = format!("erased-whole{}", self.created_topics);
+        self.created_topics += 1;
         self.create(&name, Vec::new()).await?;
         let written = self.write(&name).await;
         sleep(Duration::from_millis(cluster.below(2_000))).await;
@@ -197,6 +204,7 @@ impl Eraser {
         // A request without a response may still create the topic again, but not its records.
         if cluster.expected.borrow_mut().remove(&name) == Some(false) {
             self.erased.extend(written.into_iter().map(|(_, mark)| mark));
+            self.deleted_topics.push(name);
         }
         Ok(())
     }
@@ -213,6 +221,12 @@ impl Eraser {
     async fn erase_during_absence(&mut self, cluster: &Rc<Cluster>) -> Result<(), String> {
         self.append().await;
         self.add_keys().await;
+        if purge::uses_store(&cluster.plan) {
+            for topic in [TRIMMED_TOPIC, KEYS_TOPIC] {
+                backup::upload(&mut self.client, &partition(topic), false).await;
+            }
+        }
+
         let has_absence = cluster.plan.voters >= 3 && cluster.below(2) == 0;
         if has_absence {
             cluster.nodes[cluster.below(cluster.nodes.len() as u64) as usize].kill();
@@ -228,6 +242,30 @@ impl Eraser {
 
         faults::heal(cluster).await;
         liveness::wait_for_leaders(cluster).await
+    }
+
+    /// Purges all topics, and checks that the store has no erased value and all the others.
+    async fn purge_store(&mut self, cluster: &Cluster) -> Result<(), String> {
+        if search::find_in_store(cluster, &self.erased).is_some() {
+            cluster.mark("the store had an erased value until the purge");
+        }
+        for at in [TRIMMED_TOPIC, KEYS_TOPIC].map(partition) {
+            backup::upload(&mut self.client, &at, false).await;
+            purge::purge_partition(&mut self.client, &at).await?;
+        }
+        for topic in &self.deleted_topics {
+            purge::purge_deleted(&mut self.client, topic).await?;
+        }
+
+        if let Some(place) = search::find_in_store(cluster, &self.erased) {
+            return Err(format!("after a purge, {place}"));
+        }
+        let objects = &cluster.store.state().objects;
+        let stored = BTreeSet::from_iter(objects.values().flat_map(|bytes| marks_in(bytes)));
+        match self.untrimmed.values().chain(&self.keys).find(|mark| !stored.contains(mark)) {
+            Some(lost) => Err(format!("after a purge, the store lacks the value {lost}")),
+            None => Ok(()),
+        }
     }
 
     /// Checks that every replica serves the values after the log start offset.
