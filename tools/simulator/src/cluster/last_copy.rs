@@ -182,6 +182,17 @@ fn is_kept_otherwise(cluster: &Cluster, batch: &Watched) -> bool {
             needed.retain(|(offset, value)| stored.values.get(offset) != Some(value));
         }
     }
+
+    // An upload leaves the deleted records out too.
+    let objects = &cluster.store.state().objects;
+    let parts =
+        objects.iter().filter(|(key, _)| key.ends_with(".log") && !key.contains("/backup-"));
+    for (_, bytes) in parts {
+        if !needed.is_empty() {
+            let stored = Stored::of_part(bytes);
+            needed.retain(|(offset, value)| stored.values.get(offset) != Some(value));
+        }
+    }
     needed.is_empty()
 }
 

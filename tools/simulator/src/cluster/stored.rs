@@ -36,6 +36,13 @@ impl Stored {
         stored
     }
 
+    /// The content of one part of an upload.
+    pub fn of_part(bytes: &[u8]) -> Stored {
+        let mut stored = Stored::default();
+        stored.add(bytes);
+        stored
+    }
+
     /// Adds the valid batches of a segment, including those after corruption; whether it had none.
     fn add(&mut self, mut rest: &[u8]) -> bool {
         let (mut is_valid, mut decompressor) = (true, Decompressor::default());

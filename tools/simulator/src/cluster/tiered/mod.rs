@@ -12,6 +12,7 @@ mod grace;
 pub mod group_offsets;
 mod low_space;
 pub mod points;
+mod purge;
 pub mod restore;
 mod rollback;
 mod site;

@@ -52,6 +52,14 @@ pub async fn go_back_in_time(cluster: &Cluster) -> Result<(), String> {
         let nth = cluster.plan.choice("fork", Fork::ALL.len() as u64);
         forks::run(&cluster.world, Fork::ALL[nth as usize]).await?;
     }
+    if cluster.plan.choice("purge", 2) == 0 {
+        let purged =
+            Site::new(&cluster.world, original.nodes.len(), Store::default(), TASK_INTERVALS[0]);
+        purged.start();
+        cluster.mark("a purge of a trim within a batch was interrupted");
+        super::purge::erase_within_a_batch(&cluster.world, &purged).await?;
+        purged.kill().await;
+    }
     if cluster.plan.choice("grace period", 4) > 0 {
         return Ok(());
     }

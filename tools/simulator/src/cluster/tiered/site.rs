@@ -20,7 +20,8 @@ use protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsets
 use protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
 use protocol::messages::{
     BrokerId, CreateTopicsRequest, DeleteRecordsRequest, DeleteTopicsRequest, FetchRequest,
-    IncrementalAlterConfigsRequest, ListOffsetsRequest, ProduceRequest,
+    IncrementalAlterConfigsRequest, IncrementalAlterConfigsResponse, ListOffsetsRequest,
+    ProduceRequest,
 };
 use protocol::{ApiRequest, ErrorCode};
 use record::BatchBuilder;
@@ -143,11 +144,21 @@ impl Site {
         request: &R,
         accept: impl Fn(R::Response) -> Option<T>,
     ) -> Result<T, String> {
+        self.repeat::<R, _, _>(what, || request, accept).await
+    }
+
+    /// Like [`Site::until`], for a request that changes with time.
+    async fn repeat<R: ApiRequest, B: std::borrow::Borrow<R>, T>(
+        &self,
+        what: &str,
+        request: impl Fn() -> B,
+        accept: impl Fn(R::Response) -> Option<T>,
+    ) -> Result<T, String> {
         let attempts = async {
             loop {
                 let node = &self.nodes[self.world.random_below(self.nodes.len() as u64) as usize];
                 if let Ok(mut to) = Connection::open(SocketAddr::new(node.ip(), CLIENT_PORT)).await
-                    && let Some(result) = to.call(request).await.ok().and_then(&accept)
+                    && let Some(result) = to.call(request().borrow()).await.ok().and_then(&accept)
                 {
                     return result;
                 }
@@ -296,21 +307,43 @@ impl Site {
         self.alter(RESOURCE_TYPE, "", &[(OPERATION, CONFIRM), (FORCE, &force.to_string())]).await
     }
 
+    /// `millrace backup purge` for a topic that exists.
+    pub async fn purge(&self, topic: &str) -> Result<(), String> {
+        use protocol::store::{ERASE, LIVE, OPERATION, RESOURCE_TYPE, WITHIN};
+        let (since, partition) = (Instant::now(), format!("{topic} 0"));
+        let request = || {
+            let within = since.elapsed().as_millis().to_string();
+            let arguments = [(OPERATION, ERASE), (LIVE, &partition), (WITHIN, &within)];
+            alter_request(RESOURCE_TYPE, "", &arguments)
+        };
+        let is_done = |it: IncrementalAlterConfigsResponse| it.responses[0].error_code == 0;
+        self.repeat::<IncrementalAlterConfigsRequest, _, _>(
+            &format!("purge {topic}"),
+            request,
+            |it| is_done(it).then_some(()),
+        )
+        .await
+    }
+
     pub async fn alter(
         &self,
         kind: i8,
         name: &str,
         configs: &[(&str, &str)],
     ) -> Result<(), String> {
-        let config = |(key, value): &(&str, &str)| {
-            AlterableConfig::default().with_name(text(key)).with_value(Some(text(value)))
-        };
-        let resource = AlterConfigsResource::default()
-            .with_resource_type(kind)
-            .with_resource_name(text(name))
-            .with_configs(configs.iter().map(config).collect());
-        let request = IncrementalAlterConfigsRequest::default().with_resources(vec![resource]);
+        let request = alter_request(kind, name, configs);
         let what = format!("apply {configs:?}");
         self.until(&what, &request, |it| (it.responses[0].error_code == 0).then_some(())).await
     }
+}
+
+fn alter_request(kind: i8, name: &str, configs: &[(&str, &str)]) -> IncrementalAlterConfigsRequest {
+    let config = |(key, value): &(&str, &str)| {
+        AlterableConfig::default().with_name(text(key)).with_value(Some(text(value)))
+    };
+    let resource = AlterConfigsResource::default()
+        .with_resource_type(kind)
+        .with_resource_name(text(name))
+        .with_configs(configs.iter().map(config).collect());
+    IncrementalAlterConfigsRequest::default().with_resources(vec![resource])
 }

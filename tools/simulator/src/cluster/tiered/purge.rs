@@ -1,0 +1,129 @@
+//! Scenario on a site: purges of trims within a batch, while nodes crash and the store fails.
+//!
+//! At every moment, a restore has the present records. After a purge that has succeeded, no object has
+//! a deleted one, and every replica can serve the rest.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures_util::future::{Either, select};
+use record::BatchBuilder;
+use runtime::sim::World;
+use runtime::time::{sleep, timeout};
+
+use super::backup;
+use super::restore::restore;
+use super::rollback::KEEP_ALL;
+use super::site::{Site, Written};
+use super::store::Weather;
+
+const SECRET: &[u8] = b"passport-number";
+const TOPICS: [&str; 2] = ["backed-up", "tiered"];
+const INTERRUPTIONS: usize = 4;
+/// Longer than any request to a slow store.
+const SETTLING_TIME: Duration = Duration::from_secs(20);
+const CHECK_INTERVAL: Duration = Duration::from_millis(100);
+
+pub async fn erase_within_a_batch(world: &World, site: &Site) -> Result<(), String> {
+    site.create_with(TOPICS[0], &[(config::BACKUP_KEY, "5000"), ("retention.ms", "-1")]).await?;
+    site.create(TOPICS[1], if world.random_below(2) == 0 { 0 } else { KEEP_ALL }).await?;
+    site.set(TOPICS[1], config::BACKUP_KEY, "5000").await?;
+    for topic in TOPICS {
+        let present = upload_and_trim(site, topic).await?;
+        let purge = Box::pin(purge_under_faults(world, site, topic));
+        match select(purge, Box::pin(keep_restoring(site, topic, &present))).await {
+            Either::Left((outcome, _)) | Either::Right((outcome, _)) => outcome?,
+        }
+
+        let has_secret = |bytes: &Bytes| bytes.windows(SECRET.len()).any(|it| it == SECRET);
+        let left = site.store.state().objects.clone().into_iter().find(|it| has_secret(&it.1));
+        if let Some((key, _)) = left {
+            return Err(format!("a purge of {topic} has left a deleted record in {key}"));
+        }
+        for index in 0..site.nodes.len() {
+            restart(site, index).await;
+            site.read(topic, &present).await?;
+        }
+    }
+    Ok(())
+}
+
+/// Returns the batches after the one in which the log now starts.
+async fn upload_and_trim(site: &Site, topic: &str) -> Result<Written, String> {
+    site.write(topic, &mut Written::new()).await?;
+    let mut batch = BatchBuilder::new();
+    for value in [SECRET, b"present"] {
+        batch.push(1_000, None, Some(value), &[]).expect("it is small");
+    }
+    let batch = Bytes::copy_from_slice(batch.finish().expect("it has records"));
+    let offset = site.append(topic, batch).await?;
+
+    let mut present = Written::new();
+    site.write(topic, &mut present).await?;
+    let is_uploaded = || backup::holds(&site.store.state().objects, topic, &present);
+    site.wait_until("the records are uploaded", is_uploaded).await?;
+    site.trim(topic, offset + 1).await?;
+
+    // The command asks for a manifest first. A restore from an older one expects the deleted records.
+    let is_dated = || {
+        let restored = restore(&site.store.state().objects, &(topic.to_owned(), 0), false);
+        restored.is_ok_and(|it| it.offsets.start > offset)
+    };
+    site.wait_until("a manifest has the trim", is_dated).await?;
+    Ok(present)
+}
+
+async fn purge_under_faults(world: &World, site: &Site, topic: &str) -> Result<(), String> {
+    for _ in 0..INTERRUPTIONS {
+        let weather = [Weather::Flaky, Weather::Slow, Weather::Corrupting];
+        site.store.state().weather = weather[world.random_below(3) as usize];
+        let _ = timeout(Duration::from_millis(world.random_below(20_000)), site.purge(topic)).await;
+        restart(site, world.random_below(site.nodes.len() as u64) as usize).await;
+    }
+
+    // No purge can know of a write that is still on its way.
+    site.store.state().weather = Weather::Healthy;
+    sleep(SETTLING_TIME).await;
+    let late = std::mem::take(&mut site.store.state().late);
+    site.store.state().objects.extend(late);
+    site.purge(topic).await
+}
+
+async fn restart(site: &Site, index: usize) {
+    site.nodes[index].kill();
+    site.nodes[index].ended().await;
+    site.start_node(index);
+}
+
+async fn keep_restoring(site: &Site, topic: &str, present: &Written) -> Result<(), String> {
+    let mut checked = None;
+    loop {
+        let objects = site.store.state().objects.clone();
+        if checked.as_ref() != Some(&objects) && !backup::holds(&objects, topic, present) {
+            return Err(format!("a purge has cost present records of {topic}"));
+        }
+        checked = Some(objects);
+        sleep(CHECK_INTERVAL).await;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::Store;
+    use super::*;
+
+    #[test]
+    fn an_interrupted_purge_costs_no_present_record_and_the_next_one_erases_the_rest() {
+        for seed in 1..=8 {
+            let world = World::with_seed(seed);
+            let nodes = 1 + 2 * (seed as usize % 2);
+            let site = Site::new(&world, nodes, Store::default(), Duration::from_secs(2));
+            let inner = world.clone();
+            let outcome = world.run(async move {
+                site.start();
+                erase_within_a_batch(&inner, &site).await
+            });
+            assert_eq!(outcome, Ok(()), "seed {seed}");
+        }
+    }
+}
