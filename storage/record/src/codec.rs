@@ -9,6 +9,8 @@
 
 use std::io::{Read, Write};
 
+use lz4_flex::frame::{BlockMode, BlockSize, FrameEncoder, FrameInfo};
+
 use crate::layout;
 use crate::lz4_frame::Lz4Decoder;
 
@@ -78,6 +80,9 @@ const XERIAL_HEADER_BYTES: usize = 16;
 const XERIAL_BLOCK_BYTES: usize = 32 * 1024;
 /// A snappy copy element of three bytes gives at most 64.
 const SNAPPY_RATIO_MAX: usize = 22;
+const DENSE_ZSTD_LEVEL: i32 = 9;
+/// The largest window that zstd's decoders accept by default. A smaller input gets a smaller one.
+const DENSE_ZSTD_WINDOW_LOG: u32 = 27;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Source {
@@ -333,15 +338,7 @@ impl Compressor {
                 to.write_all(input).and_then(|()| to.finish()).map_err(|e| corrupt(codec, e))?;
             }
             Codec::Snappy => self.snappy(input, out)?,
-            Codec::Lz4 => {
-                use lz4_flex::frame::{BlockMode, BlockSize, FrameEncoder, FrameInfo};
-                let info = FrameInfo::new()
-                    .block_size(BlockSize::Max64KB)
-                    .block_mode(BlockMode::Independent);
-                let mut to = FrameEncoder::with_frame_info(info, out);
-                to.write_all(input).map_err(|e| corrupt(codec, e))?;
-                to.finish().map_err(|e| corrupt(codec, e))?;
-            }
+            Codec::Lz4 => compress_lz4(BlockSize::Max64KB, input, out)?,
             Codec::Zstd => self.zstd(input, out)?,
         }
         Ok(())
@@ -379,6 +376,37 @@ impl Compressor {
         out.truncate(at + n);
         Ok(())
     }
+}
+
+/// Compresses with the longest reach that clients can read, which takes more time and memory than
+/// [`Compressor::compress`]. `None` for a codec whose reach is fixed.
+///
+/// Errors: `Corrupt` if the codec's library fails (not expected for any input).
+pub fn compress_densely(codec: Codec, input: &[u8]) -> Result<Option<Vec<u8>>, CodecError> {
+    use zstd::zstd_safe::CParameter;
+    match codec {
+        Codec::None | Codec::Gzip | Codec::Snappy => Ok(None),
+        Codec::Lz4 => {
+            let mut out = Vec::new();
+            compress_lz4(BlockSize::Max4MB, input, &mut out)?;
+            Ok(Some(out))
+        }
+        Codec::Zstd => {
+            let fail = |e: std::io::Error| corrupt(Codec::Zstd, e);
+            let mut context = zstd::bulk::Compressor::new(DENSE_ZSTD_LEVEL).map_err(fail)?;
+            context.set_parameter(CParameter::WindowLog(DENSE_ZSTD_WINDOW_LOG)).map_err(fail)?;
+            context.set_parameter(CParameter::EnableLongDistanceMatching(true)).map_err(fail)?;
+            context.compress(input).map(Some).map_err(fail)
+        }
+    }
+}
+
+fn compress_lz4(block_size: BlockSize, input: &[u8], out: &mut Vec<u8>) -> Result<(), CodecError> {
+    let info = FrameInfo::new().block_size(block_size).block_mode(BlockMode::Independent);
+    let mut to = FrameEncoder::with_frame_info(info, out);
+    to.write_all(input).map_err(|e| corrupt(Codec::Lz4, e))?;
+    to.finish().map_err(|e| corrupt(Codec::Lz4, e))?;
+    Ok(())
 }
 
 fn corrupt(codec: Codec, what: impl ToString) -> CodecError {

@@ -29,4 +29,7 @@ pub enum BatchError {
     TrailingBytes { left: usize },
     #[error("its offsets or its record count are negative")]
     Negative,
+    /// The batch is valid, but its producer has compressed it much better than the broker can.
+    #[error("a rewrite would enlarge a batch from {before} to {after} bytes")]
+    Enlarged { before: usize, after: usize },
 }

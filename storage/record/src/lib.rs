@@ -32,7 +32,7 @@ pub use builder::{BatchBuilder, BuildError, NextRecord, ProducerFields};
 pub use checksum::{
     COMBINED_BYTES_MIN, crc32c, crc32c_append, crc32c_append_batch, crc32c_combine,
 };
-pub use codec::{Codec, CodecError, Compressor, Decompressor, Levels};
+pub use codec::{Codec, CodecError, Compressor, Decompressor, Levels, compress_densely};
 pub use control::{ControlType, EndTxnMarker};
 pub use error::BatchError;
 pub use fetched::{FetchedBatch, FetchedBatches};

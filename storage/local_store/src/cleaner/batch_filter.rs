@@ -9,13 +9,16 @@
 //! The resulting delete horizon is written into the batch, in place of its base timestamp. A
 //! transaction marker expires the same way, once no batch of its transaction is left. Both stay
 //! beyond their horizon unless they are below the purge offset, which the caller sets.
+//!
+//! A rewritten batch may be larger than the original, because the producer's compressor may be
+//! stronger than the broker's. A rewrite that is too large fails with [`BatchError::Enlarged`].
 
 use std::ops::Deref;
 
 use encoding::varint::{write_i32, write_i64};
 use record::{
     Attributes, BatchError, BatchHeader, BatchView, Codec, Compressor, Decompressor, EndTxnMarker,
-    Record, TimestampType, layout,
+    Record, TimestampType, compress_densely, layout,
 };
 use runtime::Mutant;
 
@@ -23,6 +26,13 @@ use super::OffsetMap;
 use super::transactions::{AbortedBatches, UnusedMarkers};
 
 const DELETE_HORIZON_BIT: i16 = 0x40;
+
+/// Every client fetches a batch of this size by default, however small the original was.
+const HARMLESS_BYTES_MAX: usize = 1 << 20;
+/// A restore or a link can append a batch of this size: a Raft entry has at most 32 MiB.
+const APPENDABLE_BYTES_MAX: usize = 30 << 20;
+/// A replica can copy a batch of this size: a frame between nodes has at most 65 MiB.
+const COPYABLE_BYTES_MAX: usize = 60 << 20;
 
 /// The result of filtering a batch.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -145,12 +155,18 @@ impl<M: Deref<Target = OffsetMap>, A: Deref<Target = AbortedBatches>> BatchFilte
         if new_horizon.is_some() {
             header.attributes = Attributes(header.attributes.0 | DELETE_HORIZON_BIT);
         }
-        Ok(Kept::Rewritten(rewrite(bytes, &header, &kept, codec, &mut self.compressor)?))
+
+        // Keeping the batch whole is no alternative: its records would outlive their tombstones.
+        let rewritten = rewrite(bytes, &header, &kept, codec, &mut self.compressor)?;
+        limit_growth(bytes, rewritten, COPYABLE_BYTES_MAX).map(Kept::Rewritten)
     }
 }
 
 /// The single batch in `bytes` without its records before `offset`; `None` if it has none of them.
 /// The batch keeps its offsets, producer, sequence, codec and base timestamp.
+///
+/// # Errors
+/// The records cannot be parsed, or [`BatchError::Enlarged`]. The caller must keep the batch whole.
 pub fn trimmed_batch(bytes: &[u8], offset: i64) -> Result<Option<Vec<u8>>, BatchError> {
     let batch = BatchView::parse(bytes)?;
     let header = batch.header;
@@ -172,7 +188,25 @@ pub fn trimmed_batch(bytes: &[u8], offset: i64) -> Result<Option<Vec<u8>>, Batch
         return Ok(Some(empty_batch(bytes, &header)));
     }
     let codec = header.attributes.codec()?;
-    rewrite(bytes, &header, &kept, codec, &mut Compressor::default()).map(Some)
+    let rewritten = rewrite(bytes, &header, &kept, codec, &mut Compressor::default())?;
+    limit_growth(bytes, rewritten, similar_bytes_max(bytes).max(HARMLESS_BYTES_MAX)).map(Some)
+}
+
+/// The largest rewrite that is not much larger than `original`.
+fn similar_bytes_max(original: &[u8]) -> usize {
+    (2 * original.len()).min(APPENDABLE_BYTES_MAX).max(original.len())
+}
+
+/// Rejects a rewrite that is larger than both `original` and `bytes_max`.
+fn limit_growth(
+    original: &[u8],
+    rewritten: Vec<u8>,
+    bytes_max: usize,
+) -> Result<Vec<u8>, BatchError> {
+    if rewritten.len() > bytes_max.max(original.len()) {
+        return Err(BatchError::Enlarged { before: original.len(), after: rewritten.len() });
+    }
+    Ok(rewritten)
 }
 
 /// Whether a record is retained, ignoring transactions.
@@ -216,11 +250,16 @@ fn rewrite(
         write_i32(&mut plain, body.len() as i32);
         plain.extend_from_slice(&body);
     }
+
     let mut out = original[..layout::RECORDS].to_vec();
-    match codec {
-        Codec::None => out.extend_from_slice(&plain),
-        codec => compressor.compress(codec, &plain, &mut out)?,
+    compressor.compress(codec, &plain, &mut out)?;
+    if out.len() > similar_bytes_max(original)
+        && let Some(dense) = compress_densely(codec, &plain)?
+        && layout::RECORDS + dense.len() < out.len()
+    {
+        out = [&original[..layout::RECORDS], dense.as_slice()].concat();
     }
+
     let newest = kept.iter().map(|(timestamp, _)| *timestamp).max().unwrap_or(layout::NO_TIMESTAMP);
     let max_timestamp = match header.timestamp_type() {
         TimestampType::LogAppendTime => header.max_timestamp,
@@ -422,5 +461,112 @@ mod tests {
         let marker = record::EndTxnMarker { commit: false, coordinator_epoch: 1 };
         let marker = marker.batch(5, 1, 1).unwrap();
         assert_eq!(filter.apply(&marker, false), Ok(Kept::All));
+    }
+
+    /// An uncompressed batch whose records all have the same incompressible value.
+    fn repeating_batch(count: usize, value_bytes: usize) -> Vec<u8> {
+        let mut state = 1u64;
+        let next_byte = |_| {
+            state ^= state << 13;
+            state ^= state >> 7;
+            state ^= state << 17;
+            (state >> 32) as u8
+        };
+        let value: Vec<u8> = (0..value_bytes).map(next_byte).collect();
+
+        let mut builder = BatchBuilder::new();
+        for at in 0..count {
+            let key = format!("{at:04}");
+            builder.push(1000, Some(key.as_bytes()), Some(value.as_slice()), &[]).unwrap();
+        }
+        builder.finish().unwrap().to_vec()
+    }
+
+    /// The batch `plain` with these bytes in place of its records.
+    fn compressed_batch(plain: &[u8], codec: Codec, compressed: &[u8]) -> Vec<u8> {
+        let header = BatchHeader::parse(plain).unwrap();
+        let mut out = [&plain[..layout::RECORDS], compressed].concat();
+        finish(&mut out, header.attributes.with_codec(codec), 1000, 1000, header.records_count);
+        out
+    }
+
+    /// A snappy batch that refers further back than the broker's compressor can.
+    fn far_reaching_batch(count: usize) -> Vec<u8> {
+        const LITERAL: u8 = 60 << 2;
+        const COPY_OF_64_BYTES: u8 = (63 << 2) | 3;
+        let batch = repeating_batch(count, 70_000);
+        let view = BatchView::parse(&batch).unwrap();
+        let distance = view.records().unwrap().last().unwrap().unwrap().size;
+        let plain = &batch[layout::RECORDS..];
+
+        let mut snappy = Vec::new();
+        let mut length = plain.len();
+        while length >= 0x80 {
+            snappy.push(length as u8 | 0x80);
+            length >>= 7;
+        }
+        snappy.push(length as u8);
+
+        for (nth, chunk) in plain.chunks(64).enumerate() {
+            let earlier = (nth * 64).checked_sub(distance).map(|at| &plain[at..at + 64]);
+            if earlier == Some(chunk) {
+                snappy.push(COPY_OF_64_BYTES);
+                snappy.extend_from_slice(&(distance as u32).to_le_bytes());
+            } else {
+                snappy.extend_from_slice(&[LITERAL, chunk.len() as u8 - 1]);
+                snappy.extend_from_slice(chunk);
+            }
+        }
+        compressed_batch(&batch, Codec::Snappy, &snappy)
+    }
+
+    fn without_first_key(batch: &[u8]) -> Result<Kept, BatchError> {
+        let map = map(&[("0000", 5000)], 6000);
+        let aborted = AbortedBatches::default();
+        let mut filter = BatchFilter::new(&map, &aborted, 0, 0);
+        filter.apply(batch, false)
+    }
+
+    fn offsets(bytes: &[u8]) -> Vec<i32> {
+        record::validate(bytes).unwrap();
+        let batch = BatchView::parse(bytes).unwrap();
+        let mut decompressor = Decompressor::default();
+        let records = batch.plain_records(&mut decompressor).unwrap();
+        records.map(|record| record.unwrap().offset_delta).collect()
+    }
+
+    #[test]
+    fn a_trim_and_a_compaction_keep_a_densely_compressed_batch_small() {
+        for (codec, count, value_bytes) in [(Codec::Zstd, 5, 2_500_000), (Codec::Lz4, 400, 8_000)] {
+            let plain = repeating_batch(count, value_bytes);
+            let dense = compress_densely(codec, &plain[layout::RECORDS..]).unwrap().unwrap();
+            let original = compressed_batch(&plain, codec, &dense);
+
+            let trimmed = trimmed_batch(&original, 1).unwrap().unwrap();
+            let Ok(Kept::Rewritten(compacted)) = without_first_key(&original) else {
+                panic!("the {codec} batch was not compacted");
+            };
+            for rewritten in [trimmed, compacted] {
+                assert!(rewritten.len() <= 2 * original.len(), "{codec}: {}", rewritten.len());
+                assert_eq!(offsets(&rewritten), Vec::from_iter(1..count as i32));
+            }
+        }
+    }
+
+    #[test]
+    fn a_trim_fails_if_it_would_make_a_batch_much_larger_unless_the_result_is_small() {
+        let small = trimmed_batch(&far_reaching_batch(8), 1).unwrap().unwrap();
+        assert_eq!(offsets(&small), Vec::from_iter(1..8));
+
+        let large = trimmed_batch(&far_reaching_batch(32), 1);
+        assert!(matches!(large, Err(BatchError::Enlarged { .. })));
+    }
+
+    #[test]
+    fn a_compaction_fails_only_if_no_replica_could_copy_its_batch() {
+        assert!(matches!(without_first_key(&far_reaching_batch(32)), Ok(Kept::Rewritten(_))));
+
+        let huge = without_first_key(&far_reaching_batch(950));
+        assert!(matches!(huge, Err(BatchError::Enlarged { .. })));
     }
 }

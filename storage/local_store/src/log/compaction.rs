@@ -213,7 +213,13 @@ impl Log {
             while let Some(chunk) = Chunk::read(&self.dir, &mut scan).await? {
                 let filtered = chunk.process(filtering, Filtering::apply).await;
                 let results;
-                (filtering, results) = filtered.map_err(|error| scan.corrupt(error.to_string()))?;
+                (filtering, results) = filtered.map_err(|error| match error {
+                    // A repair would copy the same batch again.
+                    source @ BatchError::Enlarged { .. } => {
+                        LogError::NotCompactible { base_offset: segment.base_offset, source }
+                    }
+                    error => scan.corrupt(error.to_string()),
+                })?;
                 for (Batch { header, bytes }, kept) in chunk.batches().iter().zip(results) {
                     if kept == Kept::Nothing && header.next_offset() >= end_offset {
                         last_batch = Some(empty_batch(bytes, header));

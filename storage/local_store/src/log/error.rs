@@ -29,6 +29,10 @@ pub enum LogError {
     #[error("a batch of {bytes} bytes does not fit a segment")]
     BatchTooLarge { bytes: usize },
 
+    /// A valid batch cannot be rewritten.
+    #[error("segment {base_offset} cannot be compacted: {source}")]
+    NotCompactible { base_offset: i64, source: BatchError },
+
     /// A segment file holds invalid data, or the disk cannot read it.
     #[error("segment {file} is corrupt at {position}: {reason}")]
     Corrupt { file: PathBuf, position: u64, reason: String },
