@@ -28,8 +28,7 @@ impl SpaceGauge {
     /// Measures the drives that work. One that does not respond is left out: it is about to be
     /// failed.
     pub async fn measure(self: &Rc<Self>) -> Vec<FreeSpace> {
-        let shards = self.shard.node.metrics.shards.iter();
-        let unflushed: u64 = shards.map(|metrics| metrics.undestaged_bytes.get()).sum();
+        let unflushed = unflushed_bytes(&self.shard);
         let mut measured = Vec::new();
         for drive in self.shard.node.drives.online() {
             match fs::disk_space(&drive.path).await {
@@ -96,6 +95,17 @@ impl FreeSpace {
             false => DiskReport::Free,
         }
     }
+}
+
+/// The free bytes that a job must leave on a drive, so that the drive does not become full.
+pub(crate) fn kept_free_bytes(shard: &ShardContext) -> u64 {
+    let reserve = shard.data.space.reserve_bytes;
+    reserve.saturating_add(reserve / HYSTERESIS_SHARE).saturating_add(unflushed_bytes(shard))
+}
+
+/// The committed bytes that the whole node has yet to flush.
+fn unflushed_bytes(shard: &ShardContext) -> u64 {
+    shard.node.metrics.shards.iter().map(|metrics| metrics.undestaged_bytes.get()).sum()
 }
 
 /// Whether `available` is below `threshold`; a state that holds is left only clearly above it.

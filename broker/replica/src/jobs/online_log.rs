@@ -228,11 +228,12 @@ impl OnlineLog {
         })
     }
 
-    /// Erases the deleted records before `offset` from the segment in which the log begins.
-    pub fn erase_before(&self, offset: i64) -> Operation<'_, Erasure> {
+    /// Erases the deleted records before `offset` from the segment in which the log begins, if that
+    /// leaves `reserve_bytes` of the drive free.
+    pub fn erase_before(&self, offset: i64, reserve_bytes: u64) -> Operation<'_, Erasure> {
         self.run(async move {
-            let erasure = self.partition.log.erase_before(offset).await?;
-            if erasure == Erasure::Done && self.check().is_ok() {
+            let erasure = self.partition.log.erase_before(offset, reserve_bytes).await?;
+            if matches!(erasure, Erasure::Done { .. }) && self.check().is_ok() {
                 self.partition.state.borrow_mut().erased_before(offset);
             }
             Ok(erasure)

@@ -2,11 +2,14 @@
 //!
 //! Lives on: every shard, one background task, one partition at a time. A partition costs at most one
 //! segment per period, however often it is trimmed. Every replica erases its own files.
+//!
+//! The task pauses between two rewrites, not within one, because retention waits for a rewrite.
 
 use std::rc::Rc;
+use std::time::Duration;
 
 use context::ShardContext;
-use local_store::log::Erasure;
+use local_store::log::{Erasure, WholeBatch};
 use replica::{
     Backlog, Checkpointer, DiskState, OnlineLog, Partitions, SegmentErrors, pause_between_passes,
 };
@@ -14,10 +17,13 @@ use runtime::task::{self, Class};
 use runtime::time::sleep;
 
 use super::period::period;
+use crate::free_space::kept_free_bytes;
 
 /// The first checkpoint of a pass flushes the deleted records, and the second records their segment
 /// as closed.
 const CHECKPOINTS_MAX: usize = 2;
+/// The average rate of a node's rewrites, which its shards share equally.
+const BYTES_PER_SECOND_MAX: u64 = 64 << 20;
 
 /// A log, and the offset before which this pass erases it.
 struct Pending {
@@ -91,8 +97,22 @@ impl SegmentEraser {
                 continue;
             }
 
-            match log.erase_before(offset).await {
-                Ok(Erasure::Done) => {}
+            match log.erase_before(offset, kept_free_bytes(&self.shard)).await {
+                Ok(Erasure::Done { written_bytes, kept_whole }) => {
+                    if let Some(WholeBatch { next_offset, cause }) = kept_whole {
+                        tracing::warn!(partition = partition.name(), next_offset, %cause, "failed to erase the deleted records of the first batch; trim this partition to next_offset to erase that whole batch");
+                    }
+                    if written_bytes > 0 {
+                        sleep(pause_after(written_bytes, self.shard.count)).await;
+                    }
+                }
+                Ok(Erasure::LacksSpace { needed_bytes }) => {
+                    tracing::warn!(
+                        partition = partition.name(),
+                        needed_bytes,
+                        "no space above the drive's reserve to erase deleted records; will retry"
+                    );
+                }
                 Ok(Erasure::WaitsForCheckpoint) => waiting.push(Pending { log, offset }),
                 Err(_) if log.check().is_err() => {}
                 Err(error) => {
@@ -103,5 +123,21 @@ impl SegmentEraser {
             task::yield_now().await;
         }
         waiting
+    }
+}
+
+/// The pause after a rewrite of `bytes`, on one of a node's `shards`.
+fn pause_after(bytes: u64, shards: usize) -> Duration {
+    Duration::from_secs_f64(bytes as f64 * shards as f64 / BYTES_PER_SECOND_MAX as f64)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_shards_of_a_node_share_the_rate_of_rewrites() {
+        assert_eq!(pause_after(1 << 30, 1), Duration::from_secs(16));
+        assert_eq!(pause_after(1 << 30, 4), Duration::from_secs(64));
     }
 }

@@ -10,8 +10,8 @@
 use std::ops::Range;
 
 use bytes::Bytes;
-use record::BatchHeader;
-use runtime::{Mutant, task};
+use record::{BatchError, BatchHeader};
+use runtime::{Mutant, fs, task};
 
 use super::aborted::Order;
 use super::error::LogError;
@@ -23,19 +23,34 @@ use super::segment_scan::SegmentScan;
 use super::segments::ClosedSegment;
 use crate::cleaner::trimmed_batch;
 
+/// A rewrite checks the free space again after this many bytes: other shards write too.
+const UNCHECKED_BYTES_MAX: u64 = 4 << 20;
+
 /// The result of [`Log::erase_before`].
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Erasure {
-    /// Only segments that retention deletes as a whole still have such records.
-    Done,
+    /// Only segments that retention deletes as a whole, and the batch `kept_whole`, still have such
+    /// records.
+    Done { written_bytes: u64, kept_whole: Option<WholeBatch> },
     /// Call again after the next checkpoint.
     WaitsForCheckpoint,
+    /// The drive has no room for the rest of the segment. Nothing has changed.
+    LacksSpace { needed_bytes: u64 },
+}
+
+/// The batch at the log start offset, if it cannot be rewritten without its deleted records.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct WholeBatch {
+    /// The offset after the batch.
+    pub next_offset: i64,
+    pub cause: BatchError,
 }
 
 impl Log {
     /// Erases the deleted records before `offset` from the segment that has later ones too. Closes
-    /// that segment if it is active. Reads and appends continue meanwhile.
-    pub async fn erase_before(&self, offset: i64) -> Result<Erasure, LogError> {
+    /// that segment if it is active. Reads and appends continue meanwhile. The copy of the segment
+    /// leaves `reserve_bytes` of the drive free.
+    pub async fn erase_before(&self, offset: i64, reserve_bytes: u64) -> Result<Erasure, LogError> {
         let _maintenance = self.maintenance.acquire(1).await;
         let permit = self.lock_prepared().await?;
         let state = self.state();
@@ -49,7 +64,7 @@ impl Log {
         drop(permit);
 
         let Some((segment, end_offset)) = self.partly_deleted_segment(offset) else {
-            return Ok(Erasure::Done);
+            return Ok(Erasure::Done { written_bytes: 0, kept_whole: None });
         };
         let checkpointed = self.inner.borrow().checkpointed;
         if !checkpointed.has_closed(segment.base_offset) || checkpointed.log_start_offset() < offset
@@ -57,11 +72,11 @@ impl Log {
             return Ok(Erasure::WaitsForCheckpoint);
         }
 
-        let rewritten = self.rewrite_front(segment, offset..end_offset).await;
-        if rewritten.is_err() {
+        let erasure = self.rewrite_front(segment, offset..end_offset, reserve_bytes).await;
+        if !matches!(erasure, Ok(Erasure::Done { .. })) {
             drop_cleaned(&self.dir, segment.base_offset).await;
         }
-        rewritten.map(|()| Erasure::Done)
+        erasure
     }
 
     /// The closed segment that begins before `offset` and ends after the log start offset, and its end.
@@ -77,9 +92,69 @@ impl Log {
         &self,
         segment: ClosedSegment,
         kept: Range<i64>,
+        reserve_bytes: u64,
+    ) -> Result<Erasure, LogError> {
+        let offset = kept.start;
+        let place = self.find_segment(offset).await?;
+        let found = self.scan_from(&place, offset, REBUILD_READ_BYTES).await?;
+        let (mut scan, _) = found.ok_or_else(|| place.ends_before(&self.dir, offset))?;
+
+        let is_first = scan.position == 0;
+        let mut offsets = OffsetCheck::new(segment.base_offset..kept.end);
+        let (header, first) = next_batch(&mut scan, &mut offsets).await?;
+        // The checksum is valid, so a failure is not corruption: every replica has the same batch.
+        let (trimmed, kept_whole) = match trim_batch(&header, first.clone(), offset).await {
+            Ok(trimmed) => (trimmed, None),
+            Err(cause) => (None, Some(WholeBatch { next_offset: header.next_offset(), cause })),
+        };
+        if is_first && trimmed.is_none() {
+            return Ok(Erasure::Done { written_bytes: 0, kept_whole });
+        }
+
+        let first = trimmed.map_or(first, Bytes::from);
+        let needed_bytes = first.len() as u64 + scan.remaining();
+        if !self.has_room(needed_bytes, reserve_bytes).await? {
+            return Ok(Erasure::LacksSpace { needed_bytes });
+        }
+
+        let index_interval_bytes = self.config().index_interval_bytes;
+        let mut rest = Cleaned::create(&self.dir, segment.base_offset).await?;
+        rest.push(&first, index_interval_bytes).await?;
+        let mut checked_bytes = 0;
+        while scan.remaining() > 0 {
+            self.dir.check()?;
+            if rest.bytes() - checked_bytes >= UNCHECKED_BYTES_MAX {
+                checked_bytes = rest.bytes();
+                if !self.has_room(scan.remaining(), reserve_bytes).await? {
+                    return Ok(Erasure::LacksSpace { needed_bytes });
+                }
+            }
+
+            let (_, batch) = next_batch(&mut scan, &mut offsets).await?;
+            rest.push(&batch, index_interval_bytes).await?;
+            task::yield_if_needed().await;
+        }
+        offsets.finish().map_err(|reason| scan.corrupt(reason))?;
+        drop(scan);
+
+        self.swap_in_rest(segment, kept, rest).await?;
+        Ok(Erasure::Done { written_bytes: needed_bytes, kept_whole })
+    }
+
+    async fn has_room(&self, bytes: u64, reserve_bytes: u64) -> Result<bool, LogError> {
+        let dir = self.dir.path();
+        let space = fs::disk_space(dir.as_path()).await;
+        let space = space.map_err(LogError::io("read the free space of", dir.as_path()))?;
+        Ok(space.available.saturating_sub(reserve_bytes) >= bytes)
+    }
+
+    /// Replaces `segment` with `rest`, which has its batches at the `kept` offsets.
+    async fn swap_in_rest(
+        &self,
+        segment: ClosedSegment,
+        kept: Range<i64>,
+        mut rest: Cleaned,
     ) -> Result<(), LogError> {
-        let base = segment.base_offset;
-        let Some(mut rest) = self.copy_batches(base, kept.clone()).await? else { return Ok(()) };
         if segment.txn_index_bytes > 0 {
             // The lookup rebuilds an invalid index.
             self.aborted_transactions(kept.start, kept.end).await?;
@@ -87,7 +162,7 @@ impl Log {
 
         // The swap would undo a rebuild of the index that follows this read.
         let _rebuilding = self.rebuilding.acquire(1).await;
-        for aborted in self.txn_entries(base, kept, Order::Unchecked).await? {
+        for aborted in self.txn_entries(segment.base_offset, kept, Order::Unchecked).await? {
             aborted.push_to(&mut rest.indexes.txn_index);
         }
         let rest = rest.finish(&self.dir, segment.written_ms).await?;
@@ -95,39 +170,18 @@ impl Log {
         let _permit = self.lock().await?;
         self.swap_in(&[segment], rest).await
     }
+}
 
-    /// Begins the replacement of segment `base`; `None` if it has no record before `kept`.
-    async fn copy_batches(&self, base: i64, kept: Range<i64>) -> Result<Option<Cleaned>, LogError> {
-        let offset = kept.start;
-        let place = self.find_segment(offset).await?;
-        let found = self.scan_from(&place, offset, REBUILD_READ_BYTES).await?;
-        let (mut scan, _) = found.ok_or_else(|| place.ends_before(&self.dir, offset))?;
-
-        let is_first = scan.position == 0;
-        let mut offsets = OffsetCheck::new(base..kept.end);
-        let (header, first) = next_batch(&mut scan, &mut offsets).await?;
-        let mut trimmed = None;
-        if header.base_offset < offset && !Mutant::TrimmedBatchKeptWhole.is_on() {
-            let whole = first.clone();
-            let result = task::compress(move || trimmed_batch(&whole, offset)).await;
-            trimmed = result.map_err(|error| scan.corrupt(error.to_string()))?;
-        }
-        if is_first && trimmed.is_none() {
-            return Ok(None);
-        }
-
-        let index_interval_bytes = self.config().index_interval_bytes;
-        let mut rest = Cleaned::create(&self.dir, base).await?;
-        rest.push(trimmed.as_deref().unwrap_or(&first), index_interval_bytes).await?;
-        while scan.remaining() > 0 {
-            self.dir.check()?;
-            let (_, batch) = next_batch(&mut scan, &mut offsets).await?;
-            rest.push(&batch, index_interval_bytes).await?;
-            task::yield_if_needed().await;
-        }
-        offsets.finish().map_err(|reason| scan.corrupt(reason))?;
-        Ok(Some(rest))
+/// Runs [`trimmed_batch`] off the shard.
+async fn trim_batch(
+    header: &BatchHeader,
+    batch: Bytes,
+    offset: i64,
+) -> Result<Option<Vec<u8>>, BatchError> {
+    if header.base_offset >= offset || Mutant::TrimmedBatchKeptWhole.is_on() {
+        return Ok(None);
     }
+    task::compress(move || trimmed_batch(&batch, offset)).await
 }
 
 /// The verified batch at the cursor.

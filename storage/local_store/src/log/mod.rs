@@ -90,7 +90,7 @@ pub use compaction::{Compacted, CompactionBounds, Dirty};
 pub use config::LogConfig;
 pub use dir_batches::{DirCursor, Stored, end_offset_in, has_batches_in};
 pub use epoch_cache::restore_epochs;
-pub use erasure::Erasure;
+pub use erasure::{Erasure, WholeBatch};
 pub use error::LogError;
 pub(crate) use error::is_unreadable_sector;
 pub use extents::{ExtentObstacle, SegmentPosition, UncommittedExtents, read_extent};
