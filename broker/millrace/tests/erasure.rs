@@ -31,17 +31,17 @@ fn millrace(cluster: &Cluster, command: &str, input: &str) -> String {
     String::from_utf8(output.stdout).unwrap()
 }
 
-/// A file below `path` that has the secret. Files may vanish meanwhile.
-fn find_secret(path: &Path) -> Option<PathBuf> {
+/// A file below `path` that has the text. Files may vanish meanwhile.
+fn find_text(path: &Path, text: &str) -> Option<PathBuf> {
     if let Ok(entries) = fs::read_dir(path) {
-        return entries.flatten().find_map(|entry| find_secret(&entry.path()));
+        return entries.flatten().find_map(|entry| find_text(&entry.path(), text));
     }
     let content = fs::read(path).ok()?;
-    String::from_utf8_lossy(&content).contains(SECRET).then(|| path.to_owned())
+    String::from_utf8_lossy(&content).contains(text).then(|| path.to_owned())
 }
 
 fn has_secret(cluster: &Cluster, node: usize) -> bool {
-    find_secret(&cluster.home(node)).is_some()
+    find_text(&cluster.home(node), SECRET).is_some()
 }
 
 #[test]
@@ -97,4 +97,29 @@ fn the_key_of_an_expired_tombstone_leaves_an_idle_topic_also_after_a_restart() {
         (0..NODES).all(|node| !has_secret(&cluster, node)).then_some(())
     });
     assert!(millrace(&cluster, "consume users", "").contains("Oslo"));
+}
+
+#[test]
+fn a_replica_that_is_added_after_the_erasure_does_not_get_the_value() {
+    let mut cluster = Cluster::start_with(short_periods);
+    cluster.create_with("visits", 1, 1);
+    let records = format!("alice:{SECRET}\nbob:Oslo\n");
+    millrace(&cluster, "produce visits --key-separator :", &records);
+    let leader = cluster.leader("visits", 0);
+
+    // With the default period, the new replicas do not erase what they have copied.
+    cluster.settings = |_| String::new();
+    for node in (0..NODES).filter(|node| *node != leader) {
+        cluster.stop(node);
+        cluster.restart(node);
+    }
+
+    millrace(&cluster, "topic trim visits --before 1 --yes", "");
+    eventually("the leader has erased the value", || (!has_secret(&cluster, leader)).then_some(()));
+
+    millrace(&cluster, "topic alter visits --replication 3 --yes", "");
+    for node in 0..NODES {
+        eventually("the node has the other value", || find_text(&cluster.home(node), "Oslo"));
+        assert!(!has_secret(&cluster, node), "node {node}");
+    }
 }

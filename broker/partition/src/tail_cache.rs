@@ -163,6 +163,12 @@ impl TailCache {
         self.batches.range(first..).map(|b| b.bytes.clone()).collect()
     }
 
+    /// The offset after the last flushed batch that begins before `offset`.
+    pub fn end_of_flushed_before(&self, offset: i64) -> Option<i64> {
+        let count = self.batches.partition_point(|b| b.base_offset < offset).min(self.flushed);
+        count.checked_sub(1).map(|last| self.batches[last].last_offset + 1)
+    }
+
     /// The oldest unflushed batches, up to both limits but at least one.
     pub fn unflushed(&self, bytes_max: usize, batches_max: usize) -> Vec<TailBatch> {
         let mut total = 0;

@@ -28,7 +28,7 @@ pub struct Upkeep {
     pub strays: Rc<StrayDirs>,
     pub(crate) retention: Rc<Retention>,
     pub(crate) compactor: Rc<Compactor>,
-    segment_eraser: Rc<SegmentEraser>,
+    pub(crate) segment_eraser: Rc<SegmentEraser>,
     wal_eraser: Rc<WalEraser>,
     #[cfg_attr(not(test), expect(dead_code, reason = "only events reach it"))]
     pub(crate) stray_counter: Rc<StrayCounter>,

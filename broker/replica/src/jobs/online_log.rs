@@ -233,8 +233,17 @@ impl OnlineLog {
     pub fn erase_before(&self, offset: i64, reserve_bytes: u64) -> Operation<'_, Erasure> {
         self.run(async move {
             let erasure = self.partition.log.erase_before(offset, reserve_bytes).await?;
-            if matches!(erasure, Erasure::Done { .. }) && self.check().is_ok() {
-                self.partition.state.borrow_mut().erased_before(offset);
+            if !matches!(erasure, Erasure::Done { .. }) || self.check().is_err() {
+                return Ok(erasure);
+            }
+            let partition = &self.partition;
+            partition.state.borrow_mut().erased_before(offset);
+
+            // Otherwise readers and new replicas would still get the whole first batch.
+            let cached_end = partition.state().tail().end_of_flushed_before(offset);
+            if let Some(end) = cached_end {
+                let freed = partition.state.borrow_mut().trim_cache(end);
+                partition.tail.shrank(freed);
             }
             Ok(erasure)
         })

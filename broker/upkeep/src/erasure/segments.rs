@@ -133,7 +133,42 @@ fn pause_after(bytes: u64, shards: usize) -> Duration {
 
 #[cfg(test)]
 mod tests {
+    use bytes::Bytes;
+    use cluster::ClusterShard;
+    use metadata::PartitionId;
+    use record::BatchBuilder;
+    use replica::fixture::{Before, TOPIC, on_a_shard};
+    use replica::{AppendPart, Origin};
+
     use super::*;
+    use crate::Upkeep;
+
+    #[test]
+    fn the_tail_cache_drops_a_batch_once_its_deleted_records_are_erased() {
+        on_a_shard(|bench| async move {
+            let upkeep = Upkeep::new(&ClusterShard::new(&bench.shard));
+            let id = PartitionId { topic: TOPIC, index: 0 };
+            let partition = bench.shard.partitions.get(id).unwrap();
+
+            let mut batch = BatchBuilder::new();
+            batch.push(1_000, None, Some(b"deleted"), &[]).unwrap();
+            batch.push(1_000, None, Some(b"kept"), &[]).unwrap();
+            let records = Bytes::copy_from_slice(batch.finish().unwrap());
+            let part = AppendPart { slot: 0, partition: id, records, missing: None };
+            let origin =
+                Origin::Client { api_version: 9, all: true, sender: replica::Sender::NODE };
+            let _ = bench.shard.appender.append(vec![part], origin, None).await;
+            bench.write(0, 1_000).await;
+            bench.shard.flusher.flush().await.unwrap();
+
+            partition.delete_records(&Before(1));
+            assert_eq!(partition.state().tail().start(), Some(0));
+
+            bench.run_with(upkeep.segment_eraser.run_pass()).await;
+            assert_eq!(partition.state().unerased_end(), None);
+            assert_eq!(partition.state().tail().start(), Some(2));
+        });
+    }
 
     #[test]
     fn the_shards_of_a_node_share_the_rate_of_rewrites() {
