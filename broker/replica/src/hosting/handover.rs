@@ -23,7 +23,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use context::{Images, Router, ShardContext, Sharded};
-use metadata::{ImageDelta, PartitionId, PartitionPlacement, Topic};
+use metadata::{FormatVersion, ImageDelta, PartitionId, PartitionPlacement, Topic};
 use runtime::Mutant;
 use runtime::shards::ShardId;
 use runtime::task::{Class, yield_if_slice_used};
@@ -171,9 +171,11 @@ impl Handover {
         let (mut logs, mut open) = (BTreeMap::new(), Vec::new());
         for id in ids {
             let Some(partition) = self.partitions.remove(*id) else { continue };
-            let format = self.images.current().format_version();
-            let entry = log_checkpoint(&partition, partition.flush_log().synced_state(), format);
-            let (extra, sole_stream) = (entry.blob.to_vec(), Some(self.shard.id.0));
+            let state = partition.flush_log().synced_state();
+            let entry = log_checkpoint(&partition, state, self.images.current().format_version());
+            // This copy is not stored, so it also has the fields that the cluster's format lacks.
+            let extra = log_checkpoint(&partition, state, FormatVersion::LATEST).blob.to_vec();
+            let sole_stream = Some(self.shard.id.0);
             logs.insert(*id, RecoveredLog { state: entry.state, extra, sole_stream });
             self.checkpointer.keep_log(*id, entry);
             let spill = self.spills.take(&partition).map(|spill| spill.log);
@@ -237,5 +239,33 @@ async fn pause_in_simulation() {
 impl Sharded for Handover {
     fn router(&self) -> &Router {
         &self.shard.router
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::fixture::{Before, TOPIC, on_a_shard};
+
+    #[test]
+    fn a_pending_erasure_moves_with_its_partition_below_format_version_15() {
+        on_a_shard(|bench| async move {
+            let (shard, id) = (&bench.shard, PartitionId { topic: TOPIC, index: 0 });
+            let image = shard.images.current();
+            assert!(image.format_version() < FormatVersion::V15);
+            shard.checkpointer.drop_carried();
+
+            bench.write(0, 1_000).await;
+            bench.write(0, 1_000).await;
+            shard.flusher.flush().await.unwrap();
+            shard.partitions.get(id).unwrap().delete_records(&Before(1));
+
+            let handover = &shard.installer.handover;
+            let mut released = bench.run_with(handover.release(&[id], image.index)).await;
+            let log = released.logs.remove(&id).unwrap();
+            let topic = image.topic_by_id(TOPIC).unwrap();
+            let arrived = handover.open(topic, &image.placement_by_id(id).unwrap(), log);
+            assert_eq!(arrived.state().unerased_end(), Some(1));
+        });
     }
 }

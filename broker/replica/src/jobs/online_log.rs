@@ -350,6 +350,8 @@ impl OnlineLog {
         Box::pin(async move {
             let begun = self.run(self.partition.log.begin_repair(base_offset)).await?;
             let Some(repair) = begun else { return Ok(None) };
+            // Before the checkpoint, so that it survives a crash. An erasure waits for the repair.
+            self.partition.note_copy_from(repair.offsets().start);
             checkpointer.checkpoint_now().await?;
             // The checkpoint leaves out the segments of a replica that went offline meanwhile.
             self.check()?;
@@ -365,5 +367,31 @@ impl OnlineLog {
             let copy = Relocation::begin(self.partition.log.clone(), &to.path).await?;
             Ok(LogRelocation { log: self, to, copy })
         })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use metadata::PartitionId;
+
+    use super::*;
+    use crate::fixture::{Before, TOPIC, change_state, on_a_shard};
+
+    #[test]
+    fn a_repair_of_the_first_segment_requires_an_erasure_before_it_copies_anything() {
+        on_a_shard(|bench| async move {
+            let shard = &bench.shard;
+            let partition = shard.partitions.get(PartitionId { topic: TOPIC, index: 0 }).unwrap();
+            bench.write(0, 1_000).await;
+            bench.write(0, 1_000).await;
+            shard.flusher.flush().await.unwrap();
+            partition.delete_records(&Before(1));
+            change_state(&partition, |state| state.erased_before(1));
+
+            let log = OnlineLog::of(&partition).unwrap();
+            let repair = bench.run_with(log.begin_repair(0, &shard.checkpointer)).await.unwrap();
+            assert!(repair.is_some());
+            assert_eq!(partition.state().unerased_end(), Some(1));
+        });
     }
 }

@@ -60,10 +60,7 @@ impl LogRepair<'_> {
             log.check()?;
             chunk
         };
-        let first_offset = repair.offsets().start;
-        let repaired = repair.run(checked).await;
-        log.partition().note_copy_from(first_offset);
-        repaired
+        repair.run(checked).await
     }
 }
 

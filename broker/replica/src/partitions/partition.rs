@@ -158,7 +158,7 @@ impl Partition {
         self.log.request_log_start(proof.end_offset());
     }
 
-    /// Records that batches from `offset` on were copied into the segments. The source may not have
+    /// Records that batches from `offset` on are copied into the segments. The source may not have
     /// erased the deleted records of the first batch yet.
     pub(crate) fn note_copy_from(&self, offset: i64) {
         if offset < self.state().earliest_offset() {
