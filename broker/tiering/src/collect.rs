@@ -11,7 +11,7 @@
 //! Every other one is reported, and gets a marker. A leader begins no upload before it has written
 //! these markers, so a segment without one that ends within the begun uploads has this history's
 //! records. Two histories that ran at once break that rule, so after a takeover every unlisted
-//! segment gets a marker.
+//! segment gets a marker. A purge's copy of a listed segment is adopted first (`purge/adoption.rs`).
 //!
 //! Deleting needs no confirmation of leadership. A leader has applied everything that earlier epochs
 //! will ever commit, and none of its own uploads is undecided while it collects. It never deletes
@@ -29,12 +29,14 @@ use runtime::time::Instant;
 use runtime::{Mutant, task};
 
 use crate::audit::stored_segments;
+use crate::backup::Job;
 use crate::bucket::Bucket;
 use crate::changes::Changes;
 use crate::duplicate::OwnRecords;
 use crate::findings::{Finding, Findings};
 use crate::grace::Horizon;
 use crate::inventory::record_inventory;
+use crate::purge::adopt_copies;
 use crate::reindex::Reindexer;
 use crate::release::Releaser;
 use crate::schedule::Schedule;
@@ -124,6 +126,9 @@ impl Collector {
         let present: BTreeSet<_> = names.iter().filter_map(|it| SegmentName::parse(it)).collect();
         let marked = names.iter().filter_map(|it| SegmentName::parse(Layout::kept_by(it)?));
         let mut marked: BTreeSet<_> = marked.collect();
+        let job = Job { partition, leader_epoch, bucket, dir };
+        adopt_copies(&self.changes, job, &present, &marked).await?;
+
         let (mut garbage, mut unknown, mut outcome) = (Vec::new(), Vec::new(), Ok(()));
         let (mut is_sole_leader, mut are_others_marked) = (None, true);
         let format = self.images.current().format_version();

@@ -8,10 +8,14 @@ use context::MemoryShare;
 use local_store::cleaner::trimmed_batch;
 use metadata::FormatVersion;
 use record::{BatchError, BatchHeader};
-use remote_log::{BackupNote, Block, SegmentIndex, SegmentName, StoreError, encode_object};
+use remote_log::{
+    BackupNote, Block, Originals, RemoteChange, RemoteSegment, SegmentIndex, SegmentName,
+    StoreError, encode_object,
+};
 use runtime::task::compress;
 
 use crate::backup::Job;
+use crate::changes::Changes;
 use crate::object_writer::ObjectWriter;
 use crate::release::is_intact;
 use crate::upload::Uploader;
@@ -51,6 +55,24 @@ pub(crate) async fn without_records_before(
     .await
 }
 
+/// Lists a copy in place of the remote segment `original`. Returns whether that was committed.
+pub(super) async fn commit_copy(
+    changes: &Changes,
+    job: Job<'_>,
+    original: RemoteSegment,
+    copy: &SegmentIndex,
+    index_bytes: usize,
+) -> bool {
+    let segment = RemoteSegment {
+        name: copy.name,
+        bytes: copy.blocks.iter().fold(0, |sum: u32, it| sum.saturating_add(it.bytes)),
+        index_bytes: u32::try_from(index_bytes).unwrap_or(u32::MAX),
+        ..original
+    };
+    let replace = |version, _| RemoteChange::ReplaceFirst { version, segment };
+    changes.commit(job.partition, job.leader_epoch, replace).await
+}
+
 /// An upload that holds the log start offset `start`.
 pub(super) struct Front<'a> {
     job: Job<'a>,
@@ -59,6 +81,8 @@ pub(super) struct Front<'a> {
     start: i64,
     index: SegmentIndex,
     note: Option<BackupNote>,
+    /// Those of its copy, so the upload itself is the last.
+    originals: Originals,
 }
 
 impl<'a> Front<'a> {
@@ -68,12 +92,14 @@ impl<'a> Front<'a> {
         name: SegmentName,
         start: i64,
     ) -> Result<Front<'a>, CopyError> {
-        let decode = |bytes: Bytes| {
-            Some((SegmentIndex::decode(&bytes, name).ok()?, BackupNote::decode(&bytes, name).ok()))
-        };
+        let decode = |bytes: Bytes| Some((SegmentIndex::decode(&bytes, name).ok()?, bytes));
         let found = job.bucket.read_valid(&name.index_key(dir), None, decode).await?;
-        let (index, note) = found.ok_or_else(|| CopyError::Corrupt(name.dir(dir)))?;
-        Ok(Front { job, dir, start, index, note })
+        let (index, bytes) = found.ok_or_else(|| CopyError::Corrupt(name.dir(dir)))?;
+
+        let note = BackupNote::decode(&bytes, name).ok();
+        let mut originals = Originals::decode(&bytes);
+        originals.0.push(name);
+        Ok(Front { job, dir, start, index, note, originals })
     }
 
     /// Releases before 0.6 uploaded the whole batch in which the log start offset lay.
@@ -115,7 +141,7 @@ impl<'a> Front<'a> {
         let encoded = match self.note {
             // Its count of bytes stays, so the first segment seems to follow a longer one.
             Some(note) => encode_object(&(&copy, note)),
-            None => encode_object(&copy),
+            None => self.originals.encode_after(&copy),
         };
         writer.put_index(self.dir, &copy, encoded.clone()).await?;
 

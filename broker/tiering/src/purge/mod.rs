@@ -14,12 +14,15 @@
 //! | `request.rs` | what a leader remembers of it |
 //! | `purger.rs` | takes the next step in the partition's job, and decides when it is finished |
 //! | `front.rs` | copies an upload without its records before the log start offset |
+//! | `adoption.rs` | lists such a copy after a fork, in place of its deleted original |
 
+mod adoption;
 mod commands;
 mod front;
 mod purger;
 mod request;
 
+pub(crate) use adoption::adopt_copies;
 pub use commands::purge_partitions;
 pub(crate) use commands::uploads_deleted_topic;
 pub(crate) use front::without_records_before;

@@ -4,9 +4,9 @@ use std::rc::Rc;
 
 use context::Images;
 use metadata::FormatVersion;
-use remote_log::{GenerationName, Layout, RemoteChange, RemoteSegment, SegmentName};
+use remote_log::{GenerationName, Layout, SegmentName};
 
-use super::front::{CopyError, Front};
+use super::front::{CopyError, Front, commit_copy};
 use super::request::Purge;
 use crate::audit::stored_segments;
 use crate::backup::{Destination, Job, Policy, chain_back, confirm_leader, indexed};
@@ -154,14 +154,7 @@ impl Purger {
         }
 
         let (index, index_bytes) = front.copy(&self.uploader).await?;
-        let segment = RemoteSegment {
-            name: index.name,
-            bytes: index.blocks.iter().fold(0, |sum: u32, it| sum.saturating_add(it.bytes)),
-            index_bytes: u32::try_from(index_bytes).unwrap_or(u32::MAX),
-            ..first
-        };
-        let replace = |version, _| RemoteChange::ReplaceFirst { version, segment };
-        let is_committed = self.changes.commit(job.partition, job.leader_epoch, replace).await;
+        let is_committed = commit_copy(&self.changes, job, first, &index, index_bytes).await;
         Ok(if is_committed { Step::Advanced } else { Step::Waiting })
     }
 }

@@ -16,10 +16,10 @@ use record::BatchBuilder;
 use remote_archive::{ArchiveError, PointInTime};
 use remote_log::ManifestName;
 use runtime::sim::World;
-use runtime::time::{sleep, timeout, wall_clock_ms};
-use serde_json::{Value, json};
+use runtime::time::{sleep, wall_clock_ms};
 
 use super::damage::Objects;
+use super::lost_majority::recover;
 use super::restore::{self, Restored};
 use super::site::{REPLICAS_MAX, Site, Written};
 use super::store::Store;
@@ -31,8 +31,6 @@ const TASK_INTERVAL: Duration = Duration::from_secs(2);
 const STAGE_TIME: Duration = Duration::from_secs(8);
 const CHECK_INTERVAL: Duration = Duration::from_secs(2);
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
-const RECOVERY_TIMEOUT: Duration = Duration::from_secs(120);
-const PRIVATE_DIR: &str = "/data/.millrace";
 const UNCLEAN: i8 = 1;
 
 /// How the partitions come to use their offsets again.
@@ -132,7 +130,7 @@ impl Scenario {
         site.start_node(0);
         match fork {
             Fork::UncleanElection => self.elect().await,
-            _ => self.recover().await,
+            _ => recover(&self.world, site).await,
         }
     }
 
@@ -143,7 +141,7 @@ impl Scenario {
         site.kill().await;
         let snapshot = site.back_up();
         site.start_node(0);
-        self.recover().await?;
+        recover(&self.world, site).await?;
         self.is_paused.set(false);
         let end = TOPICS.map(|topic| self.end(0, topic)).into_iter().max().unwrap_or(0);
         site.wait_until("uploads go on", || self.has_complete_point(end)).await?;
@@ -154,7 +152,7 @@ impl Scenario {
 
         site.put_back(&snapshot);
         site.start_node(0);
-        self.recover().await
+        recover(&self.world, site).await
     }
 
     /// Returns once all replicas have had time to get every record.
@@ -219,44 +217,6 @@ impl Scenario {
             self.site.until("elect a replica", &request, is_elected).await?;
         }
         Ok(())
-    }
-
-    /// Repeats `millrace cluster recover --data-dir` on the first node until it succeeds.
-    async fn recover(&self) -> Result<(), String> {
-        let attempts = async {
-            loop {
-                if let token @ Value::Number(_) = self.request(Value::Null).await["token"].take()
-                    && let Value::Object(report) = self.request(token).await
-                    && !report.contains_key("error")
-                {
-                    return;
-                }
-            }
-        };
-        timeout(RECOVERY_TIMEOUT, attempts).await.or(Err("no recovery".to_owned()))
-    }
-
-    /// Writes a request file, and returns the response or null.
-    async fn request(&self, token: Value) -> Value {
-        let node = &self.site.nodes[0];
-        let id = self.world.random_below(u32::MAX.into());
-        let body = json!({ "id": id, "lost_nodes": [2, 3], "token": token }).to_string();
-        let path = format!("{PRIVATE_DIR}/recovery-request");
-        node.with_disk(|disk| disk.put(path, body.as_bytes())).expect("it has room");
-
-        let response = timeout(STAGE_TIME, async {
-            loop {
-                sleep(POLL_INTERVAL).await;
-                let bytes =
-                    node.with_disk(|it| it.read(format!("{PRIVATE_DIR}/recovery-response")));
-                let response: Value =
-                    serde_json::from_slice(&bytes.unwrap_or_default()).unwrap_or_default();
-                if response["id"] == id {
-                    return response;
-                }
-            }
-        });
-        response.await.unwrap_or_default()
     }
 
     async fn keep_producing(&self, topic: &'static str) -> Result<(), String> {

@@ -10,6 +10,7 @@ mod dated_topics;
 mod forks;
 mod grace;
 pub mod group_offsets;
+mod lost_majority;
 mod low_space;
 pub mod points;
 mod purge;

@@ -1,7 +1,8 @@
 //! Scenario on a site: purges of trims within a batch, while nodes crash and the store fails.
 //!
 //! At every moment, a restore has the present records. After a purge that has succeeded, no object has
-//! a deleted one, and every replica can serve the rest.
+//! a deleted one, and every replica can serve the rest. So can a replica that has missed the purge and
+//! then continues the partition.
 
 use std::time::Duration;
 
@@ -12,13 +13,16 @@ use runtime::sim::World;
 use runtime::time::{sleep, timeout};
 
 use super::backup;
+use super::lost_majority::recover;
 use super::restore::restore;
 use super::rollback::KEEP_ALL;
 use super::site::{Site, Written};
 use super::store::Weather;
+use super::workload::EARLIEST_LOCAL;
 
 const SECRET: &[u8] = b"passport-number";
 const TOPICS: [&str; 2] = ["backed-up", "tiered"];
+const EARLIEST: i64 = -2;
 const INTERRUPTIONS: usize = 4;
 /// Longer than any request to a slow store.
 const SETTLING_TIME: Duration = Duration::from_secs(20);
@@ -48,15 +52,59 @@ pub async fn erase_within_a_batch(world: &World, site: &Site) -> Result<(), Stri
     Ok(())
 }
 
+/// Purges records that only the store has, and continues from disks that know nothing of that.
+pub async fn purge_then_fork(world: &World, site: &Site) -> Result<(), String> {
+    let topic = "forked";
+    site.create(topic, 0).await?;
+    site.write(topic, &mut Written::new()).await?;
+    let offset = append_secrets(site, topic, 2).await?;
+    let mut present = Written::new();
+    site.write(topic, &mut present).await?;
+    let last = present.keys().next_back().expect("a write has batches");
+    site.reach(topic, EARLIEST_LOCAL, last + 1).await?;
+    sleep(SETTLING_TIME).await;
+
+    let snapshot = site.back_up();
+    let loses_majority = site.nodes.len() > 1 && world.random_below(2) == 0;
+    if loses_majority {
+        site.nodes[0].kill();
+    }
+    // The second purge copies the copy.
+    for secrets in 1..=1 + world.random_below(2) as i64 {
+        site.trim(topic, offset + secrets).await?;
+        site.purge(topic).await?;
+    }
+    sleep(SETTLING_TIME).await;
+    site.kill().await;
+
+    if loses_majority {
+        site.start_node(0);
+        recover(world, site).await?;
+    } else {
+        site.put_back(&snapshot);
+        site.start();
+        site.wait_until("a conflict is reported", || site.reports("store-conflict")).await?;
+        site.confirm(true).await?;
+    }
+    site.read(topic, &present).await?;
+    site.reach(topic, EARLIEST, offset + 1).await?;
+    let is_restorable = || backup::holds(&site.store.state().objects, topic, &present);
+    site.wait_until("a restore has the records that a purge has copied", is_restorable).await
+}
+
+/// Appends one batch of so many secrets and another record. Returns its offset.
+async fn append_secrets(site: &Site, topic: &str, count: usize) -> Result<i64, String> {
+    let mut batch = BatchBuilder::new();
+    for value in std::iter::repeat_n(SECRET, count).chain([&b"present"[..]]) {
+        batch.push(1_000, None, Some(value), &[]).expect("it is small");
+    }
+    site.append(topic, Bytes::copy_from_slice(batch.finish().expect("it has records"))).await
+}
+
 /// Returns the batches after the one in which the log now starts.
 async fn upload_and_trim(site: &Site, topic: &str) -> Result<Written, String> {
     site.write(topic, &mut Written::new()).await?;
-    let mut batch = BatchBuilder::new();
-    for value in [SECRET, b"present"] {
-        batch.push(1_000, None, Some(value), &[]).expect("it is small");
-    }
-    let batch = Bytes::copy_from_slice(batch.finish().expect("it has records"));
-    let offset = site.append(topic, batch).await?;
+    let offset = append_secrets(site, topic, 1).await?;
 
     let mut present = Written::new();
     site.write(topic, &mut present).await?;
@@ -112,18 +160,31 @@ mod tests {
     use super::super::Store;
     use super::*;
 
-    #[test]
-    fn an_interrupted_purge_costs_no_present_record_and_the_next_one_erases_the_rest() {
-        for seed in 1..=8 {
+    /// Runs a scenario with so many seeds, in turn on three nodes and on one.
+    fn run(
+        seeds: u64,
+        scenario: impl AsyncFn(&World, &Site) -> Result<(), String> + Copy + 'static,
+    ) {
+        for seed in 1..=seeds {
             let world = World::with_seed(seed);
             let nodes = 1 + 2 * (seed as usize % 2);
             let site = Site::new(&world, nodes, Store::default(), Duration::from_secs(2));
             let inner = world.clone();
             let outcome = world.run(async move {
                 site.start();
-                erase_within_a_batch(&inner, &site).await
+                scenario(&inner, &site).await
             });
             assert_eq!(outcome, Ok(()), "seed {seed}");
         }
+    }
+
+    #[test]
+    fn an_interrupted_purge_costs_no_present_record_and_the_next_one_erases_the_rest() {
+        run(8, erase_within_a_batch);
+    }
+
+    #[test]
+    fn a_history_that_has_missed_a_purge_continues_with_its_copy() {
+        run(10, purge_then_fork);
     }
 }

@@ -58,6 +58,7 @@ pub async fn go_back_in_time(cluster: &Cluster) -> Result<(), String> {
         purged.start();
         cluster.mark("a purge of a trim within a batch was interrupted");
         super::purge::erase_within_a_batch(&cluster.world, &purged).await?;
+        super::purge::purge_then_fork(&cluster.world, &purged).await?;
         purged.kill().await;
     }
     if cluster.plan.choice("grace period", 4) > 0 {
