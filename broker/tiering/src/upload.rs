@@ -142,13 +142,13 @@ impl Uploader {
     }
 
     /// Uploads a segment of a backup, which no entry commits. `finish` runs between the parts and the
-    /// index, and gives the index its note or cancels the upload.
+    /// index. It gets the lost offsets too, and gives the index its note or cancels the upload.
     pub async fn back_up(
         &self,
         job: Job<'_>,
         generation: GenerationName,
         name: SegmentName,
-        finish: impl AsyncFnOnce(Uploaded) -> Option<BackupNote>,
+        finish: impl AsyncFnOnce(Uploaded, Vec<Range<i64>>) -> Option<BackupNote>,
     ) -> Option<BackupNote> {
         let partition = job.partition.clone();
         let is_wanted = move || partition.leads_in(name.leader_epoch);
@@ -156,7 +156,8 @@ impl Uploader {
         let mut upload = self.begin(job.partition, writer, generation.dir(job.dir), name);
         let write = async {
             upload.write_parts().await?;
-            let Some(note) = finish(upload.uploaded).await else { return Ok(None) };
+            let lost = Vec::from_iter(upload.index.lost());
+            let Some(note) = finish(upload.uploaded, lost).await else { return Ok(None) };
             let index = encode_object(&(&upload.index, note));
             upload.write_index(index, Some(generation)).await?;
             upload.report();

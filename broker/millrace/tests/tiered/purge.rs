@@ -9,7 +9,7 @@ use super::site::{Site, objects, succeeds, wait_for_problem};
 use super::tiers::*;
 use crate::node::records::create;
 use crate::node::requests::{alter_topic, produce};
-use crate::node::segments::{fetch_keys, write_large, write_record};
+use crate::node::segments::{fetch_keys, flip_bit, segment_files, write_large, write_record};
 use crate::node::{Node, eventually};
 
 const SECRET: &str = "passport-number";
@@ -106,6 +106,35 @@ fn a_purge_replaces_the_copy_of_a_compacted_partition_unless_its_backup_is_off()
     let keys = fetch_keys(&mut node.connect(), 0);
     assert!(!has_secret(&site, node));
     assert_eq!(fetch_keys(&mut restored(&site, "new", &[]).0.connect(), 0), keys);
+}
+
+#[test]
+fn a_purge_keeps_a_backup_that_has_records_which_no_replica_can_read() {
+    let site = site();
+    let (node, _log) = site.start("own");
+    create(&node, "t", 1, &[RARELY[0], ("cleanup.policy", "compact")]);
+    for key in 0..3 {
+        write_record(&node.address, 0, key, Some(b"v".to_vec()));
+    }
+    succeeds(&node, &["backup", "now"]);
+    assert!(node.stop().success());
+    let before = generations(&site);
+    let segment = segment_files(&site.path("own").join("t-0")).remove(0);
+    assert_eq!(flip_bit(&segment, 1), 1);
+
+    let (node, _log) = site.start("own");
+    purge_fails_with(&node, "t-0: its backup stays, because it has the offsets 1 to 1");
+    write_record(&node.address, 0, 3, Some(b"v".to_vec()));
+    succeeds(&node, &["backup", "now"]);
+    assert_eq!(read(&restored(&site, "new", &[]).0.address), [0, 1, 2, 3]);
+    assert!(node.stop().success());
+    assert_eq!(generations(&site), before);
+
+    // The second flip repairs the segment.
+    flip_bit(&segment, 1);
+    let (node, _log) = site.start("own");
+    succeeds(&node, &["backup", "purge", "t"]);
+    assert!(generations(&site).is_disjoint(&before));
 }
 
 #[test]

@@ -1,7 +1,9 @@
 //! What a leader remembers of a partition's backup. All of it is forgotten with the leader epoch.
 
 use std::collections::BTreeSet;
+use std::ops::Range;
 use std::rc::Rc;
+use std::time::Duration;
 
 use partition::{Hold, PartitionState};
 use remote_log::GenerationName;
@@ -21,6 +23,8 @@ use crate::state::RemoteState;
 
 /// The longest time for which an upload stops compaction.
 const COMPACTION_PAUSE_SECS: u64 = 60;
+/// After a [`FailedRewrite`], the size of a backup causes no new generation for this long.
+const REWRITE_BACKOFF: Duration = Duration::from_secs(if cfg!(simulation) { 60 } else { 3_600 });
 
 /// One job of a partition's leader.
 #[derive(Clone, Copy)]
@@ -46,6 +50,17 @@ pub(crate) struct Begun {
     pub chasing_since: Option<Instant>,
 }
 
+/// A generation that was abandoned because it lacked records of the one that it was to replace.
+#[derive(Clone, Debug)]
+pub(crate) struct FailedRewrite {
+    pub abandoned: GenerationName,
+    /// It stays the backup, and is extended again.
+    pub kept: GenerationName,
+    /// No replica can read them.
+    pub offsets: Range<i64>,
+    pub at: Instant,
+}
+
 pub(crate) struct BackupProgress {
     pub leader_epoch: i32,
     pub coverage: Coverage,
@@ -69,6 +84,7 @@ pub(crate) struct BackupProgress {
     pub begun: Option<Begun>,
     /// Compaction has outrun this generation, so it cannot be extended.
     pub outrun: Option<GenerationName>,
+    failed_rewrite: Option<FailedRewrite>,
     /// The last `delete.retention.ms`, and a time since which it has never been less.
     retention: Option<(i64, i64)>,
 }
@@ -90,6 +106,7 @@ impl BackupProgress {
             trusted: BTreeSet::new(),
             begun: None,
             outrun: None,
+            failed_rewrite: None,
             retention: None,
         }
     }
@@ -130,22 +147,55 @@ impl BackupProgress {
     /// The generation to extend in a log that starts at `start`. One that lacks repaired records is
     /// replaced instead.
     pub fn current(&self, start: i64) -> Option<&Generation> {
-        self.generations.last().filter(|it| {
+        let is_passed_over = |it: &Generation| {
+            let is_between =
+                |failed: &FailedRewrite| failed.kept < it.name && it.name <= failed.abandoned;
+            !it.is_usable() && self.failed_rewrite().is_some_and(is_between)
+        };
+        self.generations.iter().rfind(|it| !is_passed_over(it)).filter(|it| {
             let is_own = self.begun.is_some_and(|begun| begun.name == it.name);
-            let is_repaired = |gap: &Omission| gap.is_repaired && gap.generation == Some(it.name);
             (it.is_usable() || is_own && !it.has_holes)
-                && !self.omissions.all.iter().any(is_repaired)
-                && self.outrun != Some(it.name)
+                && self.can_extend(it, start)
                 && !self.is_outdated(it)
-                && it.end().is_none_or(|end| end >= start)
         })
+    }
+
+    /// Whether further uploads can bring a generation up to date.
+    pub fn can_extend(&self, generation: &Generation, start: i64) -> bool {
+        let is_repaired =
+            |gap: &Omission| gap.is_repaired && gap.generation == Some(generation.name);
+        !self.omissions.all.iter().any(is_repaired)
+            && self.outrun != Some(generation.name)
+            && generation.end().is_none_or(|end| end >= start)
     }
 
     /// Whether a purge has to replace the generation, which may have records that compaction has removed.
     pub fn is_outdated(&self, generation: &Generation) -> bool {
+        if self.failed_rewrite().is_some_and(|it| it.kept == generation.name) {
+            return false;
+        }
         let begun = self.begun.filter(|it| it.name == generation.name);
         let purge = self.grace.purges.pending().filter(|it| it.is_compacted);
         purge.is_some_and(|purge| begun.is_none_or(|it| it.at < purge.requested_at))
+    }
+
+    /// Gives up the generation that this leader has begun, and returns to the usable one.
+    pub fn abandon_rewrite(&mut self, failed: FailedRewrite) {
+        self.begun = None;
+        self.failed_rewrite = Some(failed);
+    }
+
+    /// The last rewrite that has failed, unless a later purge calls for another attempt.
+    pub fn failed_rewrite(&self) -> Option<&FailedRewrite> {
+        let purge = self.grace.purges.pending();
+        self.failed_rewrite
+            .as_ref()
+            .filter(|it| purge.is_none_or(|purge| purge.requested_at <= it.at))
+    }
+
+    /// Whether a rewrite would probably meet the same corruption as the last one.
+    pub fn has_just_failed_rewrite(&self) -> bool {
+        self.failed_rewrite.as_ref().is_some_and(|it| it.at.elapsed() < REWRITE_BACKOFF)
     }
 
     /// The first offset that a restore would lack; `None` until the store was read at `mark`.
@@ -281,9 +331,10 @@ impl BackupProgress {
         policy: Policy,
     ) -> Vec<(GenerationName, Option<i64>)> {
         let (start, is_replaced) = (state.earliest_offset(), self.replaced(state, policy));
+        let failed = self.failed_rewrite.as_ref().map(|it| it.abandoned);
         let select = |it: &Generation| {
             let is_expired = is_replaced(it) && self.is_past_grace(it, state);
-            let is_abandoned = self.outrun == Some(it.name) && !it.is_usable();
+            let is_abandoned = [self.outrun, failed].contains(&Some(it.name)) && !it.is_usable();
             let end = it.end().filter(|end| *end > start && !policy.is_given_up && !is_abandoned);
             (policy.is_given_up || is_expired || is_abandoned).then_some((it.name, end))
         };
@@ -301,7 +352,27 @@ impl BackupProgress {
 
 #[cfg(test)]
 mod tests {
+    use remote_log::BackupNote;
+
     use super::*;
+
+    #[test]
+    fn the_usable_generation_is_extended_after_a_failed_rewrite_until_the_next_purge() {
+        let [kept, abandoned] =
+            [1, 2].map(|number| GenerationName { number, leader_epoch: 0, id: 0 });
+        let note = BackupNote { is_usable: true, ..BackupNote::default() };
+        let usable = Generation { tip: Some((30, note)), ..Generation::new(kept) };
+        let mut progress = BackupProgress::new(0, 0);
+        progress.generations = vec![usable, Generation::new(abandoned)];
+        assert_eq!(progress.current(0), None);
+
+        let at = Instant::from_nanos(10);
+        progress.abandon_rewrite(FailedRewrite { abandoned, kept, offsets: 10..20, at });
+        assert_eq!(progress.current(0), Some(&usable));
+
+        progress.grace.purges.require(Duration::ZERO, 0, true, Instant::from_nanos(11));
+        assert_eq!(progress.current(0), None);
+    }
 
     #[test]
     fn a_retention_proves_nothing_about_the_time_before_it_was_raised() {

@@ -5,19 +5,23 @@
 //! Such a generation is left as it is and replaced, like a consumer that has to start again after
 //! `delete.retention.ms`. Until the new generation is up to date, the leader holds compaction back
 //! ([`Hold`]), so that the upload ends however short that retention is.
+//!
+//! A generation that is begun only for a purge or to save space must not cost records. It is abandoned
+//! if it lacks offsets that the usable one has.
 
+use std::ops::Range;
 use std::rc::Rc;
 
 use context::Images;
 use partition::Hold;
-use remote_log::{BackupNote, GenerationName, SegmentName};
+use remote_log::{BackupNote, GenerationName, SegmentName, StoreError};
 use replica::{Flusher, OnlineLog, Partition};
 use runtime::time::{Instant, wall_clock_ms};
 
 use super::generations::{Generation, LogSize};
 use super::policy::{Destination, Policy};
-use super::progress::{BackupProgress, Begun, Job};
-use super::survey::confirm_leader;
+use super::progress::{BackupProgress, Begun, FailedRewrite, Job};
+use super::survey::{confirm_leader, segments_of};
 use crate::collect::Collector;
 use crate::deletion::LastUploads;
 use crate::schedule::Schedule;
@@ -93,9 +97,10 @@ impl BackupWriter {
         let end_offset = self.early_end(partition, base_offset, wanted_end).await?;
         let name =
             SegmentName { base_offset, end_offset, leader_epoch, id: runtime::random::u64() };
-        let finish = async |uploaded: Uploaded| {
-            // Every later leader lists this generation then, and leaves the earlier ones alone.
+        let finish = async |uploaded: Uploaded, lost: Vec<Range<i64>>| {
             if !generation.is_usable() {
+                self.check_losses(job, generation.name, &lost).await?;
+                // Every later leader lists this generation then, and leaves the earlier ones alone.
                 confirm_leader(&self.collector, job).await.ok()?;
             }
             let note = |it: &mut BackupProgress| note(it, partition, &generation, name, uploaded);
@@ -110,6 +115,60 @@ impl BackupWriter {
             }
         })
     }
+
+    /// Abandons a new generation if the usable one has some of its `lost` offsets. Returns `None` then,
+    /// and if the store fails.
+    async fn check_losses(
+        &self,
+        job: Job<'_>,
+        new: GenerationName,
+        lost: &[Range<i64>],
+    ) -> Option<()> {
+        let (id, epoch) = (job.partition.id, job.leader_epoch);
+        let start = job.partition.state().earliest_offset();
+        // A backup that cannot be extended would never get the later records. It gets a marker instead.
+        let kept = self.schedule.backup(id, epoch, |progress| {
+            progress.usable().filter(|it| progress.can_extend(it, start)).map(|it| it.name)
+        })?;
+        let Some(kept) = kept else { return Some(()) };
+
+        for offsets in lost {
+            let offsets = offsets.start.max(start)..offsets.end;
+            if offsets.is_empty() || !has_any(job, kept, &offsets).await.ok()? {
+                continue;
+            }
+            tracing::warn!(
+                partition = job.partition.name(),
+                ?offsets,
+                "the backup has records that no replica can read; keeping it instead of a new copy"
+            );
+            let failed = FailedRewrite { abandoned: new, kept, offsets, at: Instant::now() };
+            self.schedule.backup(id, epoch, |it| it.abandon_rewrite(failed));
+            return None;
+        }
+        Some(())
+    }
+}
+
+/// Whether the indexes of a generation have one of `offsets` outside their lost blocks.
+async fn has_any(
+    job: Job<'_>,
+    generation: GenerationName,
+    offsets: &Range<i64>,
+) -> Result<bool, StoreError> {
+    let overlaps = |other: Range<i64>| other.start < offsets.end && offsets.start < other.end;
+    let mut segments = segments_of(job, generation).await?;
+    segments.retain(|it| overlaps(it.base_offset..it.end_offset));
+
+    let dir = generation.dir(job.dir);
+    for name in segments {
+        let Some(index) = job.bucket.read_index(&dir, name).await? else { continue };
+        let mut blocks = index.blocks.iter().enumerate();
+        if blocks.any(|(nth, block)| !block.is_lost() && overlaps(index.offsets_of(nth))) {
+            return Ok(true);
+        }
+    }
+    Ok(false)
 }
 
 fn is_compacted(partition: &Partition) -> bool {
@@ -125,7 +184,8 @@ fn choose(
 ) -> Generation {
     // Copies must not pile up in a store that fails to delete them.
     let mut earlier = progress.generations.iter().rev().skip(1);
-    let may_rewrite = !earlier.any(|it| progress.is_past_grace(it, &partition.state()));
+    let may_rewrite = !progress.has_just_failed_rewrite()
+        && !earlier.any(|it| progress.is_past_grace(it, &partition.state()));
     let current = progress.current(start).copied();
     let current = current.filter(|it| !(may_rewrite && it.is_usable() && it.is_wasteful(size)));
     let generation = current.unwrap_or_else(|| {

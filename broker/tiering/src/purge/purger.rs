@@ -90,21 +90,40 @@ impl Purger {
             // Remote segments replace a generation only once they have reached its end.
             let ends = others.iter().filter_map(|it| it.end());
             progress.wanted_end = ends.fold(progress.wanted_end, i64::max);
-            (progress.surveyed == Some(mark)).then_some((stays, !others.is_empty()))
-        });
 
-        match found.flatten() {
-            Some((_, true)) if destination == Destination::None => {
-                Ok(Step::Finished(Some(format!(
+            let is_rewrite_needed = purge.is_compacted || !others.is_empty();
+            let failed =
+                progress.failed_rewrite().filter(|it| is_rewrite_needed && stays == Some(it.kept));
+            let unreadable = failed.map(|it| it.offsets.clone());
+            (progress.surveyed == Some(mark)).then_some((stays, !others.is_empty(), unreadable))
+        });
+        let Some((stays, has_others, unreadable)) = found.flatten() else {
+            return Ok(Step::Waiting);
+        };
+
+        if has_others && unreadable.is_none() {
+            return Ok(match destination {
+                Destination::None => Step::Finished(Some(format!(
                     "its backup is off, so no new copy can replace the old one; set {} on the topic, or \
-                 delete its uploads with remote.log.delete.on.disable=true",
+                     delete its uploads with remote.log.delete.on.disable=true",
                     config::BACKUP_KEY
-                ))))
-            }
-            None | Some((_, true)) => Ok(Step::Waiting),
-            Some((Some(name), false)) => self.purge_generation(job, name, purge.start).await,
-            Some((None, false)) => Ok(Step::Finished(None)),
+                ))),
+                Destination::Tier | Destination::Backup => Step::Waiting,
+            });
         }
+        let Some(name) = stays else { return Ok(Step::Finished(None)) };
+        Ok(match self.purge_generation(job, name, purge.start).await? {
+            Step::Finished(_) => Step::Finished(unreadable.map(|offsets| {
+                format!(
+                    "its backup stays, because it has the offsets {} to {}, which no replica can read; \
+                     put an intact copy of the segment back, or restore the topic under another name \
+                     with `millrace restore --suffix` and delete this one",
+                    offsets.start,
+                    offsets.end - 1
+                )
+            })),
+            unfinished => unfinished,
+        })
     }
 
     /// A leader deletes only what it has listed before it wrote its own copy and confirmed its
