@@ -9,6 +9,7 @@ use anyhow::{Result, bail};
 use clap::Subcommand;
 use client::{Client, RemoteStore};
 use controller::health::{Finding, Report};
+use protocol::Uuid;
 use serde_json::json;
 use std::time::{Duration, Instant};
 
@@ -29,6 +30,9 @@ pub enum Command {
     /// Delete the segments and topics in the store that the cluster does not know
     #[command(after_help = examples!("millrace store clean --dry-run", "millrace store clean"))]
     Clean {
+        /// Only those of this topic; for an unknown topic, give the id in its directory's name
+        #[arg(long)]
+        topic: Option<String>,
         /// List them, but delete nothing
         #[arg(long)]
         dry_run: bool,
@@ -51,7 +55,7 @@ pub fn run(command: Command) -> Result<()> {
             await_effect(&mut client)?;
             done(connect.output, "confirmed the object store", &json!({"action": "confirmed"}))
         }
-        Command::Clean { dry_run, connect } => clean(&connect, dry_run),
+        Command::Clean { topic, dry_run, connect } => clean(&connect, topic.as_deref(), dry_run),
     }
 }
 
@@ -88,15 +92,34 @@ fn asking_for_confirmation(report: Report) -> Option<Finding> {
     report.problems.into_iter().find(|it| it.message.contains("`millrace store confirm"))
 }
 
-fn clean(connect: &Connect, dry_run: bool) -> Result<()> {
-    let (mut client, mut all) = (connect.client()?, Vec::new());
-    if !dry_run {
-        connect.confirm("delete the unknown objects of the object store")?;
+/// The id of the topic with this name, or the id that the text spells.
+fn topic_id(client: &mut Client, text: &str) -> Result<Uuid> {
+    let named = client.topics()?.into_iter().find(|it| it.name == text).map(|it| it.id);
+    match named.or_else(|| Uuid::parse_str(text).ok()) {
+        Some(id) => Ok(id),
+        None => bail!(
+            "no topic has the name {text}; for an unknown topic, give the id after `segments/` in the \
+             output of `millrace store clean --dry-run`"
+        ),
     }
+}
+
+fn clean(connect: &Connect, topic: Option<&str>, dry_run: bool) -> Result<()> {
+    let (mut client, mut all) = (connect.client()?, Vec::new());
+    let id = topic.map(|it| topic_id(&mut client, it)).transpose()?;
+    if !dry_run {
+        let scope = topic.map(|it| format!("topic {it} in ")).unwrap_or_default();
+        connect.confirm(&format!("delete the unknown objects of {scope}the object store"))?;
+    }
+
+    let list = |store: &mut RemoteStore<'_>, node: i32| match id {
+        Some(id) => store.unknown_objects_of(node, id),
+        None => store.unknown_objects(node),
+    };
     for node in client.live_nodes()? {
         let mut store = RemoteStore::of(&mut client);
         // A response is bounded, so a node may have more.
-        while let dirs = store.unknown_objects(node.id)?
+        while let dirs = list(&mut store, node.id)?
             && dirs.last().is_some_and(|last| !all.contains(last))
         {
             if !dry_run {

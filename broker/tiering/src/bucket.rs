@@ -316,6 +316,7 @@ impl Bucket {
         match error {
             Some(error) => {
                 metrics.remote_request_errors.add(1);
+                health.last_error.replace(Some((Instant::now(), error.to_string())));
                 if health.failure_log.is_due(LOG_INTERVAL) {
                     health.is_reported.set(true);
                     tracing::warn!(

@@ -353,7 +353,7 @@ impl Scheduler {
         if let Some(purge) = purge.filter(|_| outcome == Outcome::Idle) {
             outcome = match self.purger.step(job, purge, mark).await {
                 Step::Advanced => Outcome::Advanced,
-                Step::Waiting => Outcome::Failed,
+                Step::Waiting(_) => Outcome::Failed,
                 Step::Finished(_) => Outcome::Idle,
             };
         }

@@ -1,6 +1,6 @@
 //! A shard's access to the object store, and what it has seen of it.
 
-use std::cell::Cell;
+use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
@@ -20,6 +20,8 @@ pub type StoreClient = Arc<dyn ObjectStore>;
 pub(crate) struct Health {
     /// When the last request ended, if it failed.
     pub failed_at: Cell<Option<Instant>>,
+    /// The last error and its time. It outlasts other requests, which a full store still serves.
+    pub last_error: RefCell<Option<(Instant, String)>>,
     /// Only checks have failed since the last success, so a successful check is a recovery.
     pub only_checks_failed: Cell<bool>,
     /// When the last successful confirmation of ownership began.
@@ -35,6 +37,12 @@ pub(crate) struct Health {
 }
 
 impl Health {
+    /// The last error, unless it is older than `within`.
+    pub fn recent_error(&self, within: Duration) -> Option<String> {
+        let last = self.last_error.borrow();
+        last.as_ref().filter(|(at, _)| at.elapsed() < within).map(|(_, error)| error.clone())
+    }
+
     /// Whether the last request failed, and no longer ago than `within`.
     pub fn has_just_failed(&self, within: Duration) -> bool {
         self.failed_at.get().is_some_and(|at| at.elapsed() < within)

@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use protocol::StrBytes;
 use protocol::messages::describe_configs_request::DescribeConfigsResource;
 use protocol::messages::incremental_alter_configs_request::{
     AlterConfigsResource, AlterableConfig,
@@ -12,12 +11,13 @@ use protocol::messages::{DescribeConfigsRequest, IncrementalAlterConfigsRequest}
 use protocol::store::{
     BACKUP, CATALOG, CHECKED_SINCE, CHECKED_WITHIN, CLEAN, CONFIRM, CREDENTIAL, DELETED, DELETION,
     ERASE, FORCE, KEY_FINGERPRINT, LIVE, OBJECT, OBJECTS_MAX, OPERATION, PARTITION, POINT, PURGE,
-    RESOURCE_TYPE, SECRETS, STEWARD, TOPIC, USERS, WHOLE, WITHIN,
+    RESOURCE_TYPE, SECRETS, STEWARD, TOPIC, USERS, WHOLE, WITHIN, topic_of,
 };
 pub use protocol::store::{
     BackupMode, DeletedBackup, ListedDeletion, ListedPoint, PartitionBackup, RestorePoint,
     StoredSecrets, TopicDeletion, UploadLoss,
 };
+use protocol::{StrBytes, Uuid};
 
 use crate::client::{Client, retry};
 use crate::connection::Connection;
@@ -90,6 +90,20 @@ impl<'a> RemoteStore<'a> {
     pub fn unknown_objects(&mut self, node: i32) -> Result<Vec<String>, ClientError> {
         let entries = self.describe(node, "", None, "unknown objects")?;
         Ok(entries.into_iter().map(|(_, dir)| dir).collect())
+    }
+
+    /// Like [`RemoteStore::unknown_objects`], for the topic with this id.
+    pub fn unknown_objects_of(
+        &mut self,
+        node: i32,
+        topic: Uuid,
+    ) -> Result<Vec<String>, ClientError> {
+        let id = format!("{:032x}", topic.as_u128());
+        let keys = vec![StrBytes::from_string(format!("{TOPIC}{id}"))];
+        let entries = self.describe(node, "", Some(keys), "unknown objects")?;
+        // Releases before 0.6 list those of all topics.
+        let dirs = entries.into_iter().map(|(_, dir)| dir);
+        Ok(dirs.filter(|dir| topic_of(dir) == Some(id.as_str())).collect())
     }
 
     /// How much of the partitions that a node leads is in the store.

@@ -74,12 +74,18 @@ pub const SECRETS: &str = "secrets";
 /// Precedes a number of milliseconds. A partition whose objects were not checked within that time begins
 /// a check, and reports no uploaded end until it has ended.
 pub const CHECKED_WITHIN: &str = "checked.within.ms=";
-/// Precedes the name of a topic to which that check is limited; it may repeat.
+/// Precedes the name of a topic to which that check is limited; it may repeat. In a request for the unknown
+/// objects, it precedes a [`topic_of`] instead, which releases before 0.6 ignore.
 pub const TOPIC: &str = "topic=";
 /// The most arguments of a request, and the most objects in a response.
 pub const OBJECTS_MAX: usize = 10_000;
 /// The most names in each list of a [`ListedPoint`], so that its text fits a string of any version.
 const NAMES_MAX: usize = 50;
+
+/// The id of the topic of an [`OBJECT`], in 32 hexadecimal digits.
+pub fn topic_of(object: &str) -> Option<&str> {
+    object.split('/').nth(2)
+}
 
 /// How a partition's records reach the object store.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

@@ -19,7 +19,7 @@ use protocol::store::{
     DELETED, DELETION, DeletedBackup, ERASE, FORCE, KEY_FINGERPRINT, LIVE, ListedDeletion,
     ListedPoint, OBJECT, OBJECTS_MAX, OPERATION, PARTITION, POINT, PURGE, PartitionBackup,
     RESOURCE_TYPE, RestorePoint, SECRETS, STEWARD, StoredSecrets, TOPIC, TopicDeletion, USERS,
-    UploadLoss, WHOLE, WITHIN,
+    UploadLoss, WHOLE, WITHIN, topic_of,
 };
 use protocol::{ErrorCode, Uuid};
 use security::Operation;
@@ -40,7 +40,7 @@ impl KafkaCode for CustodyError {
         match self {
             CustodyError::Store(_) | CustodyError::Unwritable(_) => ErrorCode::KafkaStorageError,
             CustodyError::Metadata | CustodyError::NotSteward => ErrorCode::NotController,
-            CustodyError::Purging => ErrorCode::RequestTimedOut,
+            CustodyError::Purging(_) => ErrorCode::RequestTimedOut,
             CustodyError::Groups => ErrorCode::CoordinatorNotAvailable,
             CustodyError::Superseded(_)
             | CustodyError::StoreIsOlder(_)
@@ -106,8 +106,11 @@ async fn entries(
             Ok(Vec::from_iter(stored.map(|it| (SECRETS, it.to_string()))))
         }
         _ => {
-            let dirs = unknown_objects(catalog).await.into_iter().take(OBJECTS_MAX);
-            Ok(dirs.map(|dir| (OBJECT, dir)).collect())
+            let mut dirs = unknown_objects(catalog).await;
+            if let Some(topic) = key_values(requested, TOPIC).next() {
+                dirs.retain(|dir| topic_of(dir) == Some(topic));
+            }
+            Ok(dirs.into_iter().take(OBJECTS_MAX).map(|dir| (OBJECT, dir)).collect())
         }
     }
 }

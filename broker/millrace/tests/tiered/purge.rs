@@ -1,13 +1,14 @@
 //! A purge erases deleted records that share an upload with present ones, or names what remains.
 
 use std::fs;
+use std::path::Path;
 
 use record::BatchBuilder;
 
-use super::backup::{RARELY, generations, restored};
-use super::site::{Site, objects, succeeds, wait_for_problem};
+use super::backup::{RARELY, generations, restored, write_and_back_up};
+use super::site::{Site, objects, succeeds};
 use super::tiers::*;
-use crate::node::records::create;
+use crate::node::records::{self, create};
 use crate::node::requests::{alter_topic, produce};
 use crate::node::segments::{fetch_keys, flip_bit, segment_files, write_large, write_record};
 use crate::node::{Node, eventually};
@@ -43,9 +44,10 @@ fn write_and_trim(node: &Node, is_uploaded_first: bool) {
     succeeds(node, &["topic", "trim", "t", "--before", "3"]);
 }
 
-fn purge_fails_with(node: &Node, phrase: &str) {
+fn purge_fails_with(node: &Node, phrase: &str) -> String {
     let (is_ok, output) = millrace(node, &["backup", "purge", "t"]);
     assert!(!is_ok && output.contains(phrase), "{output}");
+    output
 }
 
 #[test]
@@ -137,19 +139,102 @@ fn a_purge_keeps_a_backup_that_has_records_which_no_replica_can_read() {
     assert!(generations(&site).is_disjoint(&before));
 }
 
+/// Flips a bit in the upload that has the secrets.
+fn corrupt_front(site: &Site) {
+    assert_eq!(flip_bit(&logs(&site.path("bucket"))[0], 0), 0);
+}
+
+#[test]
+fn a_purge_uploads_a_partition_again_whose_backup_is_corrupt() {
+    let site = site();
+    let (node, _log) = site.start("own");
+    create(&node, "t", 1, &RARELY);
+    write_and_trim(&node, true);
+    corrupt_front(&site);
+
+    succeeds(&node, &["backup", "purge", "t"]);
+    succeeds(&node, &["backup", "now"]);
+    assert!(!has_secret(&site, node));
+    assert_eq!(read(&restored(&site, "new", &[]).0.address), Vec::from_iter(3..10));
+}
+
+#[test]
+fn a_purge_names_the_trim_that_gives_up_a_corrupt_remote_segment() {
+    let site = site();
+    let (node, _log) = site.start("own");
+    create(&node, "t", 1, &[RARELY[0], COLD[0], COLD[1], COLD[2], COLD[3]]);
+    write_and_trim(&node, true);
+    wait_until_cold(&mut node.connect(), 10);
+    corrupt_front(&site);
+
+    let output = purge_fails_with(&node, "corrupt or incomplete");
+    let advice = output.split('`').find(|it| it.starts_with("millrace topic trim")).unwrap();
+    succeeds(&node, &Vec::from_iter(advice.split(' ').skip(1)));
+    succeeds(&node, &["backup", "purge", "t"]);
+    assert!(!has_secret(&site, node));
+}
+
+fn mark_as_unknown(upload: &Path) {
+    let marker = upload.with_extension("kept");
+    fs::create_dir(&marker).unwrap();
+    fs::write(marker.join("exists"), "").unwrap();
+}
+
+#[test]
+fn an_unknown_upload_does_not_fail_the_purge_of_a_topic_without_deleted_records() {
+    let site = site();
+    let (node, _log) = site.start("own");
+    create(&node, "t", 1, &RARELY);
+    write_and_back_up(&node, 0..5);
+    mark_as_unknown(&generations(&site).pop_first().unwrap());
+    succeeds(&node, &["backup", "purge", "t"]);
+}
+
+#[test]
+fn a_purge_advises_no_cleaning_while_the_partition_lacks_offsets() {
+    let site = site();
+    let (node, _log) = site.start("own");
+    create(&node, "t", 1, &COLD);
+    write(&mut node.connect(), 0..30);
+    wait_until_cold(&mut node.connect(), 30);
+    succeeds(&node, &["topic", "trim", "t", "--before", "1"]);
+
+    // The last segment lies under another name, as if another history had uploaded it.
+    let last = logs(&site.path("bucket")).pop().unwrap().parent().unwrap().to_owned();
+    let unknown = last.with_file_name(format!("{:020}-{:020}-0-{:016x}", 0, 99, 1));
+    fs::rename(&last, &unknown).unwrap();
+
+    let output = purge_fails_with(&node, "may have the last copy of offsets");
+    assert!(!output.contains("store clean"), "{output}");
+}
+
 #[test]
 fn a_purge_names_unknown_uploads_until_they_are_cleaned() {
     let site = site();
     let (node, _log) = site.start("own");
     create(&node, "t", 1, &RARELY);
     write_and_trim(&node, true);
-    let marker = generations(&site).pop_first().unwrap().with_extension("kept");
-    fs::create_dir(&marker).unwrap();
-    fs::write(marker.join("exists"), "").unwrap();
+    create(&node, "other", 1, &RARELY);
+    records::write(&node, "other", 0, 5, 10);
+    succeeds(&node, &["backup", "now"]);
+    let unknown = generations(&site);
+    for upload in &unknown {
+        mark_as_unknown(upload);
+    }
 
-    purge_fails_with(&node, "millrace store clean");
-    wait_for_problem(&node, "unknown-objects");
-    succeeds(&node, &["store", "clean", "--yes"]);
+    purge_fails_with(&node, "`millrace store clean --topic t --dry-run`");
+    // This has the leader of the other topic list its directory too.
+    succeeds(&node, &["backup", "purge", "other"]);
+    eventually("both unknown uploads", || {
+        succeeds(&node, &["store", "clean", "--dry-run"]).contains("would delete 2").then_some(())
+    });
+    let output = succeeds(&node, &["store", "clean", "--topic", "t", "--dry-run"]);
+    assert!(output.contains("would delete 1"), "{output}");
+    let (is_ok, output) = millrace(&node, &["store", "clean", "--topic", "absent", "--yes"]);
+    assert!(!is_ok && output.contains("no topic has the name absent"), "{output}");
+
+    succeeds(&node, &["store", "clean", "--topic", "t", "--yes"]);
+    assert_eq!(unknown.iter().filter(|it| it.exists()).count(), 1);
     succeeds(&node, &["backup", "purge", "t"]);
     assert!(!has_secret(&site, node));
 }

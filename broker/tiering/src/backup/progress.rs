@@ -84,6 +84,8 @@ pub(crate) struct BackupProgress {
     pub begun: Option<Begun>,
     /// Compaction has outrun this generation, so it cannot be extended.
     pub outrun: Option<GenerationName>,
+    /// A purge cannot copy the front of this generation.
+    pub corrupt: Option<GenerationName>,
     failed_rewrite: Option<FailedRewrite>,
     /// The last `delete.retention.ms`, and a time since which it has never been less.
     retention: Option<(i64, i64)>,
@@ -106,6 +108,7 @@ impl BackupProgress {
             trusted: BTreeSet::new(),
             begun: None,
             outrun: None,
+            corrupt: None,
             failed_rewrite: None,
             retention: None,
         }
@@ -169,13 +172,15 @@ impl BackupProgress {
             && generation.end().is_none_or(|end| end >= start)
     }
 
-    /// Whether a purge has to replace the generation, which may have records that compaction has removed.
+    /// Whether a purge has to replace the generation: it may have records that compaction has removed,
+    /// or it is corrupt.
     pub fn is_outdated(&self, generation: &Generation) -> bool {
         if self.failed_rewrite().is_some_and(|it| it.kept == generation.name) {
             return false;
         }
         let begun = self.begun.filter(|it| it.name == generation.name);
-        let purge = self.grace.purges.pending().filter(|it| it.is_compacted);
+        let is_corrupt = self.corrupt == Some(generation.name);
+        let purge = self.grace.purges.pending().filter(|it| it.is_compacted || is_corrupt);
         purge.is_some_and(|purge| begun.is_none_or(|it| it.at < purge.requested_at))
     }
 

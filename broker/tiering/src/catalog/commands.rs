@@ -122,7 +122,9 @@ pub async fn end_uploads_of_deleted(
         let image = there.writer.latest();
         let is_deleting = image.topic(&name).is_some_and(|it| !it.is_visible());
         if is_deleting || uploads_deleted_topic(&there, image).await {
-            return Err(CustodyError::Purging);
+            return Err(CustodyError::Purging(
+                "a deleted topic is still being uploaded".to_owned(),
+            ));
         }
 
         let Some(bucket) = there.bucket().filter(|_| there.steward.is_here()) else {
@@ -130,9 +132,11 @@ pub async fn end_uploads_of_deleted(
         };
         match there.topics.unknown_named(&bucket, &name).await? {
             None => Ok(()),
-            Some(dir) => Err(CustodyError::Remains(format!(
-                "the store keeps a topic {name} that this cluster does not know, in {dir}; delete \
-                 it with `millrace store clean`"
+            Some(id) => Err(CustodyError::Remains(format!(
+                "the store keeps a topic {name} that this cluster does not know; restore the unknown \
+                 records that you need before you clean the store, and list them with `millrace store \
+                 clean --topic {:032x} --dry-run`",
+                u128::from_be_bytes(id.0)
             ))),
         }
     };

@@ -220,19 +220,19 @@ impl DeletedTopics {
         Ok(())
     }
 
-    /// The directory of a topic of this name that only `millrace store clean` deletes.
+    /// A topic of this name whose directory only `millrace store clean` deletes.
     pub async fn unknown_named(
         &self,
         bucket: &Bucket,
         name: &str,
-    ) -> Result<Option<String>, CustodyError> {
+    ) -> Result<Option<TopicId>, CustodyError> {
         let absent = self.absent(bucket).await?;
         for Absent { topic, .. } in absent.iter().filter(|it| it.is_kept || !it.is_deleted) {
             let decode = |bytes: Bytes| decode_object::<CatalogTopic>(&bytes).ok();
             let saved =
                 bucket.read_valid(&bucket.layout().saved_topic(topic.0), None, decode).await?;
             if saved.is_some_and(|it| it.name == name) {
-                return Ok(Some(bucket.layout().topic(topic.0)));
+                return Ok(Some(*topic));
             }
         }
         Ok(None)

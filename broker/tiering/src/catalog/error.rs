@@ -49,9 +49,9 @@ pub enum CustodyError {
     /// Another node writes the catalog of topics.
     #[error("this node does not write the catalog of topics")]
     NotSteward,
-    /// A purge was begun, or the node does not lead all its partitions.
-    #[error("the leader has not finished the purge")]
-    Purging,
+    /// A purge is not finished, for the reason that the sentence names.
+    #[error("{0}")]
+    Purging(String),
     /// A purge has finished, and could not erase what the sentence names.
     #[error("{0}")]
     Remains(String),

@@ -11,7 +11,7 @@ use metadata::FormatVersion;
 use remote_log::{Originals, RemoteSegment, SegmentIndex, SegmentName, StoreError};
 use runtime::task::yield_if_needed;
 
-use super::front::commit_copy;
+use super::front::{commit_copy, is_stored};
 use crate::backup::Job;
 use crate::changes::Changes;
 use crate::release::is_intact;
@@ -36,7 +36,9 @@ pub(crate) async fn adopt_copies(
             continue;
         }
         let Some((index, index_bytes)) = read_copy(job, name, listed.name).await? else { continue };
-        if is_stored(job, listed.name).await? || !is_intact(job.bucket, job.dir, &index).await? {
+        if is_stored(job.bucket, job.dir, listed.name).await?
+            || !is_intact(job.bucket, job.dir, &index).await?
+        {
             continue;
         }
 
@@ -74,12 +76,4 @@ async fn read_copy(
     let found = job.bucket.read_valid(&name.index_key(job.dir), None, decode).await?;
     let copy = found.filter(|(_, bytes)| Originals::decode(bytes).0.contains(&original));
     Ok(copy.map(|(index, bytes)| (index, bytes.len())))
-}
-
-/// A listing does not show this, because the purge may have deleted only some objects.
-async fn is_stored(job: Job<'_>, name: SegmentName) -> Result<bool, StoreError> {
-    match job.bucket.read_index(job.dir, name).await? {
-        Some(index) => is_intact(job.bucket, job.dir, &index).await,
-        None => Ok(false),
-    }
 }

@@ -13,6 +13,17 @@ use runtime::time::Instant;
 use crate::catalog::{CatalogWriter, CustodyError};
 use crate::scheduler::Scheduler;
 
+/// An error of the store explains a pending purge for this long. That covers the pause between two jobs.
+const ERROR_AGE_MAX: Duration = Duration::from_secs(30);
+
+/// How far a leader has purged a partition. The sentences begin with the partition's name.
+#[derive(Clone)]
+enum Status {
+    Waiting(String),
+    Remains(String),
+    Purged,
+}
+
 /// Erases the deleted records of partitions, each given with its topic's name. A purge that was
 /// requested at most `age_max` ago counts.
 ///
@@ -34,19 +45,28 @@ pub async fn purge_partitions(
     };
     let ids: Arc<[_]> = partitions.iter().filter_map(locate).collect();
     let request = move |there: Rc<CatalogWriter>| async move {
-        let mut finished = Vec::new();
+        let mut statuses = Vec::new();
         for id in ids.iter() {
-            finished.extend(require_purge(&there.scheduler, *id, age_max, now));
+            statuses.extend(require_purge(&there.scheduler, *id, age_max, now));
             yield_if_needed().await;
         }
-        finished
+        statuses
     };
-    let finished = join_all(shard.shards().map(|to| shard.on(to, request.clone()))).await.concat();
-    if finished.len() < partitions.len() {
-        return Err(CustodyError::Purging);
+    let statuses = join_all(shard.shards().map(|to| shard.on(to, request.clone()))).await.concat();
+    if statuses.len() < partitions.len() {
+        return Err(CustodyError::Purging("the node does not lead all partitions yet".to_owned()));
     }
 
-    let mut remainders = finished.into_iter().flatten();
+    let mut remainders = Vec::new();
+    for status in statuses {
+        match status {
+            Status::Waiting(reason) => return Err(CustodyError::Purging(reason)),
+            Status::Remains(remainder) => remainders.push(remainder),
+            Status::Purged => {}
+        }
+    }
+
+    let mut remainders = remainders.into_iter();
     let Some(first) = remainders.next() else { return Ok(()) };
     Err(CustodyError::Remains(match remainders.count() {
         0 => first,
@@ -54,14 +74,14 @@ pub async fn purge_partitions(
     }))
 }
 
-/// If this shard leads the partition and has finished a purge that was requested at most `age_max`
-/// before `now`, returns what that has left. Begins one otherwise, even if uploads are off.
+/// Begins a purge, even if uploads are off, unless one was requested at most `age_max` before `now`.
+/// Returns `None` unless this shard leads the partition.
 fn require_purge(
     scheduler: &Rc<Scheduler>,
     id: PartitionId,
     age_max: Duration,
     now: Instant,
-) -> Option<Option<String>> {
+) -> Option<Status> {
     let Scheduler { partitions, checkpointer, schedule, .. } = &**scheduler;
     let partition =
         partitions.get(id).filter(|it| it.state().leads() && checkpointer.is_settled())?;
@@ -72,13 +92,31 @@ fn require_purge(
     // The offsets show compaction under an earlier `cleanup.policy`.
     let cleaned_end = partition.log_summary().cleaned_offset.max(state.purge().offset());
     let is_compacted = state.config().cleanup_policy.compact || cleaned_end > start;
-    let finished = schedule.backup(id, state.leader_epoch(), |it| {
-        it.grace.purges.require(age_max, start, is_compacted, now)
+    let found = schedule.backup(id, state.leader_epoch(), |it| {
+        let finished = it.grace.purges.require(age_max, start, is_compacted, now);
+        (finished, it.grace.purges.obstacle.clone())
     });
     drop(state);
 
     scheduler.request_job(&partition, false);
-    finished?
+    Some(match found? {
+        (Some(Some(remainder)), _) => Status::Remains(remainder),
+        (Some(None), _) => Status::Purged,
+        (None, obstacle) => {
+            Status::Waiting(format!("{}: {}", partition.name(), explain(scheduler, obstacle)))
+        }
+    })
+}
+
+/// Why a purge is pending. The store may fail in any part of the partition's job, not only in the step
+/// that has met the `obstacle`.
+fn explain(scheduler: &Scheduler, obstacle: Option<String>) -> String {
+    let reason = obstacle.unwrap_or_else(|| "its leader has not finished the purge".to_owned());
+    match scheduler.store.health.recent_error(ERROR_AGE_MAX) {
+        Some(error) if reason == error => format!("the object store fails: {error}"),
+        Some(error) => format!("{reason}, and the object store fails: {error}"),
+        None => reason,
+    }
 }
 
 /// Whether this node may still write records of a topic that the `latest` metadata lacks.

@@ -3,6 +3,8 @@
 //! The copy is made from the store, because a tiered partition may have no local records. It gets a
 //! new name, so an interruption leaves only an orphan.
 
+use std::rc::Rc;
+
 use bytes::Bytes;
 use context::MemoryShare;
 use local_store::cleaner::trimmed_batch;
@@ -15,6 +17,7 @@ use remote_log::{
 use runtime::task::compress;
 
 use crate::backup::Job;
+use crate::bucket::Bucket;
 use crate::changes::Changes;
 use crate::object_writer::ObjectWriter;
 use crate::release::is_intact;
@@ -24,10 +27,8 @@ use crate::upload::Uploader;
 pub(super) enum CopyError {
     #[error(transparent)]
     Store(#[from] StoreError),
-    #[error(
-        "the upload {0} may have deleted records, and cannot be copied because it is corrupt or incomplete"
-    )]
-    Corrupt(String),
+    #[error("the upload {0} is corrupt or incomplete")]
+    Corrupt(SegmentName),
 }
 
 /// These batches without their records before `offset`. The last batch stays, if only as a header.
@@ -55,6 +56,18 @@ pub(crate) async fn without_records_before(
     .await
 }
 
+/// Whether an upload can be read back. A listing also shows one that is half deleted.
+pub(super) async fn is_stored(
+    bucket: &Bucket,
+    dir: &str,
+    name: SegmentName,
+) -> Result<bool, StoreError> {
+    match bucket.read_index(dir, name).await? {
+        Some(index) => is_intact(bucket, dir, &index).await,
+        None => Ok(false),
+    }
+}
+
 /// Lists a copy in place of the remote segment `original`. Returns whether that was committed.
 pub(super) async fn commit_copy(
     changes: &Changes,
@@ -71,6 +84,12 @@ pub(super) async fn commit_copy(
     };
     let replace = |version, _| RemoteChange::ReplaceFirst { version, segment };
     changes.commit(job.partition, job.leader_epoch, replace).await
+}
+
+/// A copy that lacks only its index.
+pub(super) struct Parts {
+    writer: Rc<ObjectWriter>,
+    copy: SegmentIndex,
 }
 
 /// An upload that holds the log start offset `start`.
@@ -94,7 +113,7 @@ impl<'a> Front<'a> {
     ) -> Result<Front<'a>, CopyError> {
         let decode = |bytes: Bytes| Some((SegmentIndex::decode(&bytes, name).ok()?, bytes));
         let found = job.bucket.read_valid(&name.index_key(dir), None, decode).await?;
-        let (index, bytes) = found.ok_or_else(|| CopyError::Corrupt(name.dir(dir)))?;
+        let (index, bytes) = found.ok_or(CopyError::Corrupt(name))?;
 
         let note = BackupNote::decode(&bytes, name).ok();
         let mut originals = Originals::decode(&bytes);
@@ -114,14 +133,28 @@ impl<'a> Front<'a> {
         Ok(bytes != trimmed)
     }
 
-    /// Writes the copy and reads it back. Returns its index, and the size of that object.
-    pub async fn copy(&self, uploader: &Uploader) -> Result<(SegmentIndex, usize), CopyError> {
+    /// A name for the next attempt to copy it.
+    pub fn new_name(&self) -> SegmentName {
+        SegmentName {
+            base_offset: self.start,
+            end_offset: self.index.name.end_offset,
+            leader_epoch: self.job.leader_epoch,
+            id: runtime::random::u64(),
+        }
+    }
+
+    /// Writes the parts of the copy under a [`Front::new_name`].
+    pub async fn copy_parts(
+        &self,
+        uploader: &Uploader,
+        name: SegmentName,
+    ) -> Result<Parts, CopyError> {
         let Job { partition, leader_epoch, bucket, .. } = self.job;
         let partition = partition.clone();
         let is_wanted = move || partition.leads_in(leader_epoch);
         let writer = ObjectWriter::new(bucket.clone(), uploader.window.clone(), is_wanted);
 
-        let mut copy = self.empty_index();
+        let mut copy = self.empty_index(name);
         let blocks = &self.index.blocks[self.index.block_of(self.start)..];
         let mut number = 0;
         for part in blocks.chunk_by(|a, b| !a.is_lost() && !b.is_lost() && a.part == b.part) {
@@ -133,6 +166,17 @@ impl<'a> Front<'a> {
             }
         }
 
+        Ok(Parts { writer, copy })
+    }
+
+    /// Writes the index of the copy, and reads the copy back. Returns the index, and the size of that
+    /// object.
+    pub async fn complete(
+        &self,
+        uploader: &Uploader,
+        parts: Parts,
+    ) -> Result<(SegmentIndex, usize), CopyError> {
+        let Parts { writer, copy } = parts;
         if uploader.images.current().format_version() >= FormatVersion::V14 {
             for offsets in copy.lost() {
                 writer.put_empty(&copy.name.loss_key(self.dir, &offsets)).await?;
@@ -145,21 +189,14 @@ impl<'a> Front<'a> {
         };
         writer.put_index(self.dir, &copy, encoded.clone()).await?;
 
-        let has_index = bucket.read_index(self.dir, copy.name).await?.is_some();
-        if !has_index || !is_intact(bucket, self.dir, &copy).await? {
+        if !is_stored(self.job.bucket, self.dir, copy.name).await? {
             return Err(StoreError::Failed(format!("{} cannot be read back", copy.name)).into());
         }
         Ok((copy, encoded.len()))
     }
 
     /// The index of the copy, before its first block.
-    fn empty_index(&self) -> SegmentIndex {
-        let name = SegmentName {
-            base_offset: self.start,
-            end_offset: self.index.name.end_offset,
-            leader_epoch: self.job.leader_epoch,
-            id: runtime::random::u64(),
-        };
+    fn empty_index(&self, name: SegmentName) -> SegmentIndex {
         let first_epoch = self.index.epoch_of(self.start).map(|epoch| (epoch, self.start));
         let later_epochs = self.index.epochs.iter().filter(|(_, offset)| *offset > self.start);
         let aborted = self.index.aborted.iter().filter(|it| it.last_offset >= self.start);
@@ -218,6 +255,6 @@ impl<'a> Front<'a> {
     }
 
     fn corrupt(&self) -> CopyError {
-        CopyError::Corrupt(self.index.name.dir(self.dir))
+        CopyError::Corrupt(self.index.name)
     }
 }

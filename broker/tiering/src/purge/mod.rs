@@ -13,6 +13,7 @@
 //! | `commands.rs` | passes the operator's request to the leaders on this node |
 //! | `request.rs` | what a leader remembers of it |
 //! | `purger.rs` | takes the next step in the partition's job, and decides when it is finished |
+//! | `remainder.rs` | names what cannot be erased, with its remedy |
 //! | `front.rs` | copies an upload without its records before the log start offset |
 //! | `adoption.rs` | lists such a copy after a fork, in place of its deleted original |
 
@@ -20,6 +21,7 @@ mod adoption;
 mod commands;
 mod front;
 mod purger;
+mod remainder;
 mod request;
 
 pub(crate) use adoption::adopt_copies;

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use remote_log::{GenerationName, SegmentName};
 use runtime::time::Instant;
 
 /// A purge that nobody polls for this long is dropped, so that the grace period applies again.
@@ -19,8 +20,22 @@ pub(crate) struct Purge {
     polled_at: Instant,
 }
 
+/// This leader's last attempt to copy the front of a generation.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct FrontCopy {
+    pub generation: GenerationName,
+    pub name: SegmentName,
+    /// Its index may exist, or arrive late. Readers would then prefer the copy to the original, so it
+    /// is deleted only in favour of another copy.
+    pub has_all_parts: bool,
+}
+
 #[derive(Default)]
 pub(crate) struct Purges {
+    /// It outlasts a purge, so that a repeated command writes no further copy either.
+    pub front_copy: Option<FrontCopy>,
+    /// Why the last step could not finish the pending purge.
+    pub obstacle: Option<String>,
     pending: Option<Purge>,
     /// When the last finished purge was requested, and what it could not erase.
     finished: Option<(Instant, Option<String>)>,
@@ -53,6 +68,7 @@ impl Purges {
     /// A later request stays pending.
     pub fn finish(&mut self, purge: Purge, remainder: Option<String>) {
         self.pending.take_if(|it| it.requested_at == purge.requested_at);
+        self.obstacle = None;
         self.finished = Some((purge.requested_at, remainder));
     }
 

@@ -183,6 +183,57 @@ mod tests {
         run(8, erase_within_a_batch);
     }
 
+    /// Uploads one batch of `t`, and deletes its first record.
+    async fn trim_the_only_upload(site: &Site) -> Result<(), String> {
+        site.create_with("t", &[(config::BACKUP_KEY, "5000"), ("retention.ms", "-1")]).await?;
+        let offset = append_secrets(site, "t", 1).await?;
+        site.wait_until("the batch is uploaded", || uploads(site) == 1).await?;
+        site.trim("t", offset + 1).await
+    }
+
+    fn uploads(site: &Site) -> usize {
+        let state = site.store.state();
+        state
+            .objects
+            .keys()
+            .filter(|it| it.contains("/segments/") && it.ends_with("/index"))
+            .count()
+    }
+
+    async fn wait_for_reason(site: &Site, reason: &str) -> Result<(), String> {
+        let is_named = |error: &str| error.starts_with("t-0: ") && error.contains(reason);
+        site.purge_until("t", |error| error.is_some_and(is_named)).await
+    }
+
+    async fn purge_without_deletions(_: &World, site: &Site) -> Result<(), String> {
+        trim_the_only_upload(site).await?;
+        site.store.state().keeps_uploads = true;
+        wait_for_reason(site, "the deletion is denied").await?;
+        assert!(timeout(2 * SETTLING_TIME, site.purge("t")).await.is_err());
+        assert_eq!(uploads(site), 2);
+
+        site.store.state().keeps_uploads = false;
+        site.purge("t").await?;
+        assert_eq!(uploads(site), 1);
+        Ok(())
+    }
+
+    async fn purge_in_a_full_store(_: &World, site: &Site) -> Result<(), String> {
+        trim_the_only_upload(site).await?;
+        site.store.state().is_full = true;
+        wait_for_reason(site, "the store is full").await
+    }
+
+    #[test]
+    fn a_purge_that_cannot_delete_writes_one_copy_and_names_the_reason() {
+        run(2, purge_without_deletions);
+    }
+
+    #[test]
+    fn a_purge_that_cannot_write_names_the_error_of_the_store() {
+        run(2, purge_in_a_full_store);
+    }
+
     #[test]
     fn a_history_that_has_missed_a_purge_continues_with_its_copy() {
         run(10, purge_then_fork);

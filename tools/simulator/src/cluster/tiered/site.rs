@@ -309,6 +309,15 @@ impl Site {
 
     /// `millrace backup purge` for a topic that exists.
     pub async fn purge(&self, topic: &str) -> Result<(), String> {
+        self.purge_until(topic, |error| error.is_none()).await
+    }
+
+    /// Polls a purge until `accept` takes the error message of a response, or its absence.
+    pub async fn purge_until(
+        &self,
+        topic: &str,
+        accept: impl Fn(Option<&str>) -> bool,
+    ) -> Result<(), String> {
         use protocol::store::{ERASE, LIVE, OPERATION, RESOURCE_TYPE, WITHIN};
         let (since, partition) = (Instant::now(), format!("{topic} 0"));
         let request = || {
@@ -316,7 +325,11 @@ impl Site {
             let arguments = [(OPERATION, ERASE), (LIVE, &partition), (WITHIN, &within)];
             alter_request(RESOURCE_TYPE, "", &arguments)
         };
-        let is_done = |it: IncrementalAlterConfigsResponse| it.responses[0].error_code == 0;
+        let is_done = |it: IncrementalAlterConfigsResponse| {
+            let response = &it.responses[0];
+            let message = response.error_message.as_deref().unwrap_or_default();
+            accept((response.error_code != 0).then_some(message))
+        };
         self.repeat::<IncrementalAlterConfigsRequest, _, _>(
             &format!("purge {topic}"),
             request,

@@ -38,6 +38,8 @@ pub struct State {
     pub weather: Weather,
     /// Every write fails.
     pub is_full: bool,
+    /// Every deletion of an upload fails.
+    pub keeps_uploads: bool,
     /// Writes that were reported as failed and are still on their way.
     pub late: Vec<(String, Bytes)>,
     /// The objects at some time during the faults, for a restore.
@@ -152,6 +154,9 @@ impl ObjectStore for Store {
     fn delete_dir(&self, dir: &str) -> Response<()> {
         let prefix = format!("{dir}/");
         self.request(move |state| {
+            if state.keeps_uploads && prefix.contains("/segments/") {
+                return failed("the deletion is denied");
+            }
             let is_partial = state.weather == Weather::Flaky && below(8) == 0;
             let is_spared = || is_partial && below(2) == 0;
             let deleted =
