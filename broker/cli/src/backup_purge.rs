@@ -6,12 +6,12 @@ use std::time::{Duration, Instant};
 use anyhow::{Result, bail};
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
-use client::{Client, ClientError, ContentKind, ErrorCode, LogDirs, RemoteStore};
+use client::{Client, ClientError, ContentKind, ErrorCode, LogDirs, PartitionStatus, RemoteStore};
+use protocol::Uuid;
 use serde_json::json;
 
 use crate::backup::{on_steward, survey_nodes, until};
 use crate::backup_points::{self, UNCHECKED};
-use crate::backup_survey::BackupSurvey;
 use crate::command::Connect;
 use crate::output;
 
@@ -22,6 +22,8 @@ const FILE_NAME_BYTES_MAX: usize = 255;
 struct Purge<'a> {
     client: Client,
     topic: &'a str,
+    /// The topic that had the name when the command began.
+    id: Option<Uuid>,
     since: Instant,
     /// A sentence for each thing that cannot be erased.
     remainders: BTreeSet<String>,
@@ -29,10 +31,12 @@ struct Purge<'a> {
 
 pub(crate) fn run(connect: &Connect, topic: &str, all: bool, timeout: Duration) -> Result<()> {
     let mut client = connect.client()?;
+    // A topic that is deleted between these requests must count as one or the other.
+    let id = id_of(&mut client, topic)?;
     let deleted = backup_points::fetch(&mut client, UNCHECKED, &[])?.deleted;
     let deleted = deleted.iter().filter(|it| it.backup.topic == topic).count()
         + usize::from(crate::deletions::is_uploading(&mut client, topic)?);
-    let exists = BackupSurvey::new(&mut client)?.topics.contains_key(topic);
+    let exists = id.is_some();
     let subject = match (deleted, exists) {
         (0, false) if !was_uploaded(&mut client, topic)? => bail!(
             "the store has no deleted topic {topic}, and no topic has that name; see `millrace \
@@ -50,7 +54,7 @@ pub(crate) fn run(connect: &Connect, topic: &str, all: bool, timeout: Duration) 
     };
     connect.confirm(&format!("purge the backup of {subject}"))?;
 
-    let mut purge = Purge { client, topic, since: Instant::now(), remainders: BTreeSet::new() };
+    let mut purge = Purge { client, topic, id, since: Instant::now(), remainders: BTreeSet::new() };
     let deadline = purge.since + timeout;
     until(deadline, INCOMPLETE, || purge.end_uploads_of_deleted())?;
     if deleted > 0 {
@@ -66,12 +70,17 @@ pub(crate) fn run(connect: &Connect, topic: &str, all: bool, timeout: Duration) 
     }
 
     purge.check_nodes()?;
+    purge.check_topic()?;
     if !purge.remainders.is_empty() {
         bail!("{INCOMPLETE}: {}", Vec::from_iter(purge.remainders).join(". Also, "));
     }
     let report =
         json!({"action": "purged", "topic": topic, "deleted_topics": deleted, "exists": exists});
     output::done(connect.output, &format!("purged the backup of {subject}"), &report)
+}
+
+fn id_of(client: &mut Client, topic: &str) -> Result<Option<Uuid>, ClientError> {
+    Ok(client.topics()?.into_iter().find(|it| it.name == topic && !it.internal).map(|it| it.id))
 }
 
 /// Whether a restore point has lost records of a topic of this name. That tells a purge which is
@@ -95,6 +104,11 @@ impl Purge<'_> {
 
     /// Has each leader purge its partitions. Returns what is pending.
     fn erase_live(&mut self) -> Result<Option<String>, ClientError> {
+        // The operator has not confirmed the purge of another topic of this name.
+        if !self.check_topic()? {
+            return Ok(None);
+        }
+
         let (topic, survey) = (self.topic, survey_nodes(&mut self.client, None)?);
         let mut pending = None;
         let mut requests = BTreeMap::<i32, Vec<i32>>::new();
@@ -118,6 +132,15 @@ impl Purge<'_> {
             pending = self.note(node, erased)?.or(pending);
         }
         Ok(pending)
+    }
+
+    /// Returns whether the name still belongs to the same topic. Otherwise its uploads are those of a
+    /// deleted topic now, which this run has not erased.
+    fn check_topic(&mut self) -> Result<bool, ClientError> {
+        let remainder = deleted_since(self.topic, self.id, id_of(&mut self.client, self.topic)?);
+        let is_same = remainder.is_none();
+        self.remainders.extend(remainder);
+        Ok(is_same)
     }
 
     /// Sorts a node's response. Returns what is pending.
@@ -145,8 +168,13 @@ impl Purge<'_> {
             others.extend([URL_SAFE_NO_PAD.encode(other.id.as_bytes()), other.name]);
         }
 
+        let partitions = self.client.partition_statuses()?;
         for node in self.client.registered_nodes()? {
             let id = node.id;
+            if node.alive {
+                self.remainders.extend(offline_replicas(&partitions, self.topic, id));
+            }
+
             let failure = match node.alive {
                 true => self
                     .check_node(id, &others)
@@ -184,6 +212,27 @@ impl Purge<'_> {
     }
 }
 
+/// The remainder if the topic that had the id `before` is gone.
+fn deleted_since(topic: &str, before: Option<Uuid>, now: Option<Uuid>) -> Option<String> {
+    (before.is_some() && before != now).then(|| {
+        format!(
+            "topic {topic} was deleted during the purge, and its uploads stay; repeat the command"
+        )
+    })
+}
+
+/// The remainder if a node has offline replicas of `topic`. They apply no deletion to their files.
+fn offline_replicas(partitions: &[PartitionStatus], topic: &str, node: i32) -> Option<String> {
+    let mut offline =
+        partitions.iter().filter(|it| it.topic == topic && it.offline.contains(&node));
+    let first = offline.next()?.partition;
+    Some(format!(
+        "node {node} has {} offline replica(s) that may have the records, such as {topic}-{first}; \
+         bring them back as `millrace cluster health` advises",
+        1 + offline.count()
+    ))
+}
+
 fn is_from_earlier_release(response: &Result<(), ClientError>) -> bool {
     response.as_ref().is_err_and(|error| error.code() == Some(ErrorCode::InvalidRequest))
 }
@@ -212,6 +261,32 @@ fn may_be_of(path: &str, topic: &str, others: &BTreeSet<String>) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_topic_that_is_deleted_or_created_again_during_the_purge_is_a_remainder() {
+        let [one, other] = [1, 2].map(|id| Some(Uuid::from_u128(id)));
+        let remains = |(before, now)| deleted_since("t", before, now).is_some();
+        assert_eq!([(one, None), (one, other)].map(remains), [true, true]);
+        assert_eq!([(one, one), (None, None), (None, one)].map(remains), [false; 3]);
+    }
+
+    #[test]
+    fn an_offline_replica_of_the_topic_is_a_remainder_of_its_node() {
+        let status = |(topic, partition): (&str, i32)| PartitionStatus {
+            topic: topic.to_owned(),
+            partition,
+            leader: Some(1),
+            replicas: vec![1, 2],
+            in_sync: vec![1],
+            offline: vec![2],
+        };
+        let partitions = [("a", 0), ("t", 3), ("t", 4)].map(status);
+
+        let remainder = offline_replicas(&partitions, "t", 2).unwrap();
+        assert!(remainder.contains("2 offline replica(s)") && remainder.contains("t-3"));
+        assert_eq!(offline_replicas(&partitions, "t", 1), None);
+        assert_eq!(offline_replicas(&partitions, "b", 2), None);
+    }
 
     #[test]
     fn a_stray_is_found_by_the_whole_name_of_its_topic() {
