@@ -63,7 +63,8 @@ impl LongPoll {
         partitions: &mut SessionPartitions,
         gone: impl Future<Output = ()>,
     ) -> Option<Fetched<'a>> {
-        if !wait_for_room(shard, self.pace, gone).await {
+        let has_room = wait_for_room(shard, self.pace, gone).await;
+        if !has_room {
             return None;
         }
 
@@ -72,6 +73,7 @@ impl LongPoll {
 
         let may_change = !plan.is_empty() || partitions.due().len() < partitions.all().len();
         let wait = if may_change { self.next_wait(shard, &results) } else { None };
+
         if wait.is_some() {
             budget.release();
             results.iter_mut().for_each(drop_records);
@@ -85,9 +87,11 @@ impl LongPoll {
     /// The longest wait before the next read, or `None` if these results complete the fetch.
     fn next_wait(&mut self, shard: &ApiShard, results: &[ReadResult]) -> Option<Duration> {
         let is_loading = reads(results).any(|read| read.outcome == ReadOutcome::Loading);
-        if is_due(results, if is_loading { 1 } else { self.limits.bytes_min }) {
+        let bytes_min = if is_loading { 1 } else { self.limits.bytes_min };
+        if is_due(results, bytes_min) {
             return None;
         }
+
         let mut wait = self.limits.deadline.saturating_duration_since(Instant::now());
         if is_loading {
             let began = *self.loading_since.get_or_insert_with(Instant::now);
@@ -96,7 +100,8 @@ impl LongPoll {
             let poll = began.elapsed().clamp(LOAD_POLL_MIN, LOAD_POLL_MAX);
             wait = wait.max(wait_max.saturating_sub(began.elapsed())).min(poll);
         }
-        (!wait.is_zero()).then_some(wait)
+
+        if wait.is_zero() { None } else { Some(wait) }
     }
 }
 
@@ -110,11 +115,15 @@ async fn read<'a>(
     let parts = plan.iter().flat_map(|(_, parts)| parts);
     let partition_limits_sum = parts.map(|part| part.bytes_max.unwrap_or(0)).sum();
     let budget = response_budget(shard, limits.bytes_max, partition_limits_sum, plan.len());
-    let (bytes_max, shard_bytes_max) = (budget.bytes_max(), budget.shard_bytes_max());
+    let bytes_max = budget.bytes_max();
+    let shard_bytes_max = budget.shard_bytes_max();
+
+    // If the response may be too small for all shards, they first read only their tail caches.
     let is_ordered = plan.len() > 1 && partition_limits_sum > bytes_max;
     let room = ReadBudget::new(shard_bytes_max);
     let room = if is_ordered { room.cached_only() } else { room };
     let mut results = read_all(&shard.replicas, plan, limits, room, subscription).await;
+
     if is_ordered && results.iter().any(is_deferred) {
         let bytes_max = bytes_max.min(shard_bytes_max.saturating_mul(plan.len()));
         let limits = ReadLimits { bytes_max, ..limits };

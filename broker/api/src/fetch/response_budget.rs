@@ -54,15 +54,18 @@ impl ResponseBudget<'_> {
 
     /// Changes the reservation to the bytes that were read.
     pub fn settle(&mut self, bytes: usize) {
-        let others = self.reserved_total.get() - std::mem::replace(&mut self.reserved, bytes);
+        let others = self.reserved_total.get() - self.reserved;
+        self.reserved = bytes;
         self.reserved_total.set(others + bytes);
     }
 
     /// Gives up the reservation.
     pub fn release(&mut self) {
-        let (reserved, total) = (std::mem::take(&mut self.reserved), self.reserved_total.get());
+        let reserved = std::mem::take(&mut self.reserved);
+        let total = self.reserved_total.get();
         assert!(reserved <= total, "released {reserved} response bytes of {total} reserved");
         self.reserved_total.set(total - reserved);
+
         if let Some(room) = &self.room {
             room.notify_freed();
         }
@@ -103,9 +106,13 @@ pub async fn wait_for_room(
         ReadPace::Slow => share_bytes(shard) / 4 * 3,
     };
     let has_room = || unsent_bytes(shard) + shard.response_bytes_reserved.get() <= bytes_max;
-    let Some(room) = room_of(shard).filter(|room| room.is_awaited(pace) || !has_room()) else {
+
+    let Some(room) = room_of(shard) else { return true };
+    let must_wait = room.is_awaited(pace) || !has_room();
+    if !must_wait {
         return true;
-    };
+    }
+
     shard.metrics.response_memory_waits.add(1);
     // Boxed to keep the future of every fetch small.
     let wait = Box::pin(room.wait_in_order(pace, has_room));
@@ -119,8 +126,10 @@ pub fn unsent_delay(shard: &Rc<ApiShard>) -> Option<impl Future<Output = ()> + u
     if has_room(shard) {
         return None;
     }
+
     shard.metrics.response_memory_waits.add(1);
-    let (room, shard) = (room_of(shard)?, shard.clone());
+    let room = room_of(shard)?;
+    let shard = shard.clone();
     Some(Box::pin(async move { room.wait(ReadPace::Prompt, || has_room(&shard)).await }))
 }
 
@@ -136,9 +145,11 @@ pub fn response_budget(
     let server = shard.server.borrow();
     let left = server.as_ref().map_or(usize::MAX, RunningServer::unsent_bytes_left);
     let bytes_min = RESPONSE_BYTES_MIN.min(share_bytes(shard) / MINIMAL_RESPONSES_MIN);
+
     let total = &shard.response_bytes_reserved;
     let mut budget = take(total, left, bytes_min, requested, partition_limits_sum, shards);
     budget.room = server.as_ref().map(RunningServer::response_room);
+
     if shard.node.memory.is_tight() {
         let batch_bytes = shard.node.memory.largest_batch_bytes().max(RESPONSE_BYTES_MIN);
         budget.reserve_at_least(batch_bytes * shards);
@@ -156,10 +167,12 @@ fn take(
 ) -> ResponseBudget<'_> {
     let free = left.saturating_sub(reserved_total.get());
     let bytes_max = requested.min(free.max(bytes_min));
+
     // Most of what several shards read concurrently is dropped, so they get only part of the
     // budget.
     let share = if shards > 1 { free / MULTI_SHARD_DIVISOR / shards } else { free };
     let shard_bytes_max = bytes_max.min(share.max(bytes_min));
+
     let reserved = shard_bytes_max.saturating_mul(shards).min(partition_limits_sum);
     reserved_total.set(reserved_total.get() + reserved);
     ResponseBudget { bytes_max, shard_bytes_max, reserved, reserved_total, room: None }

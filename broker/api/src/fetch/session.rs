@@ -181,19 +181,23 @@ impl FetchSessions {
         if session.epoch != session_epoch || session.lent > 0 {
             return Err(SessionError::InvalidEpoch);
         }
+
         if has_long_names(&named) {
             self.by_id.remove(&session_id);
             return Err(SessionError::NotFound);
         }
+
         let before = session.partitions.all().len();
         session.partitions.update(named, forgotten);
         session.epoch = next_epoch(session.epoch);
         session.used_ms = now_ms;
+
         if session.partitions.all().is_empty() {
             self.by_id.remove(&session_id);
             let partitions = SessionPartitions::default();
             return Ok(FetchContext { kind: FetchKind::Sessionless, partitions });
         }
+
         let partitions = std::mem::take(&mut session.partitions);
         session.lent = partitions.all().len();
         if session.lent > before {
@@ -203,13 +207,17 @@ impl FetchSessions {
             }
             self.fit_last_fetches();
         }
+
         Ok(FetchContext { kind: FetchKind::Incremental { id: session_id }, partitions })
     }
 
     /// Returns the partitions that were lent to a request, unless the session has ended.
     pub fn give_back(&mut self, id: i32, partitions: SessionPartitions) {
-        if let Some(session) = self.by_id.get_mut(&id).filter(|session| session.lent > 0) {
-            (session.partitions, session.lent) = (partitions, 0);
+        if let Some(session) = self.by_id.get_mut(&id)
+            && session.lent > 0
+        {
+            session.partitions = partitions;
+            session.lent = 0;
         }
     }
 
@@ -226,7 +234,11 @@ impl FetchSessions {
         now_ms: u64,
         mut random: impl FnMut() -> u64,
     ) -> Result<i32, SessionPartitions> {
-        if !partitions.is_cacheable() || !self.make_room(&holder, partitions.all().len(), now_ms) {
+        if !partitions.is_cacheable() {
+            return Err(partitions);
+        }
+        let fits = self.make_room(&holder, partitions.all().len(), now_ms);
+        if !fits {
             return Err(partitions);
         }
 
@@ -236,6 +248,7 @@ impl FetchSessions {
                 break id;
             }
         };
+
         let mut session = Session {
             epoch: 1,
             used_ms: now_ms,
@@ -258,13 +271,16 @@ impl FetchSessions {
 
     /// Removes a session for migration, unless a request holds its partitions.
     pub(super) fn take(&mut self, id: i32) -> Option<Session> {
-        self.by_id.get(&id).filter(|session| session.lent == 0)?;
+        if self.by_id.get(&id)?.lent > 0 {
+            return None;
+        }
         self.by_id.remove(&id)
     }
 
     /// Inserts a session migrated from another shard, if it fits.
     pub(super) fn put(&mut self, id: i32, mut session: Session, now_ms: u64) {
-        if self.make_room(&session.holder, session.partitions.all().len(), now_ms) {
+        let fits = self.make_room(&session.holder, session.partitions.all().len(), now_ms);
+        if fits {
             session.update_holdings(&self.pools, now_ms);
             self.by_id.insert(id, session);
             self.fit_last_fetches();
@@ -289,7 +305,8 @@ impl FetchSessions {
 
     /// The shard's limit, which falls in proportion to that of the node's pool.
     fn partitions_limit(&self) -> usize {
-        let (limit, ceded) = (self.pools[1].limit(), self.pools[1].ceded());
+        let limit = self.pools[1].limit();
+        let ceded = self.pools[1].ceded();
         self.partitions_max - self.partitions_max * ceded / (limit + ceded).max(1)
     }
 
@@ -298,7 +315,8 @@ impl FetchSessions {
         while self.by_id.len() >= self.slots
             || self.partitions() + partitions > self.partitions_limit()
         {
-            if !self.evict(now_ms) {
+            let has_evicted = self.evict(now_ms);
+            if !has_evicted {
                 let admits = |pool: &Pool, amount| pool.admits(amount, || holder.clone());
                 return self.by_id.len() < self.slots + self.pools[0].limit() / 4
                     && self.partitions() + partitions <= self.partitions_limit() / 4 * 5

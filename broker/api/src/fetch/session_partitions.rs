@@ -40,7 +40,9 @@ pub struct SessionPartitions {
 impl SessionPartitions {
     /// Partitions that are first read in this order.
     pub(super) fn new(mut all: Partitions) -> SessionPartitions {
-        all.values_mut().zip(0..).for_each(|(cached, rank)| cached.rank = rank);
+        for (cached, rank) in all.values_mut().zip(0..) {
+            cached.rank = rank;
+        }
         SessionPartitions { next_rank: all.len() as u64, all, ..SessionPartitions::default() }
     }
 
@@ -98,6 +100,7 @@ impl SessionPartitions {
             Some(watch) => watch.renew(conditions),
             None => self.watch = Some(Box::new(SessionWatch::new(subscribe(), conditions))),
         }
+
         self.served = 0;
         self.mark_all_changed();
     }
@@ -135,15 +138,18 @@ impl SessionPartitions {
         for (key, mut requested) in named {
             requested.rank = self.next_rank;
             self.next_rank += 1;
+
             let entry = self.all.entry(key);
             self.due.push(entry.index() as u32);
             entry.and_modify(|cached| cached.update(requested)).or_insert(requested);
         }
+
         for key in forgotten {
             if let Some(position) = self.all.get_index_of(key) {
                 self.remove(position);
             }
         }
+
         self.release_unused_memory();
     }
 
@@ -175,18 +181,23 @@ impl SessionPartitions {
     pub fn select_due(&mut self) {
         match self.watch.take() {
             Some(watch) => {
-                watch.take_changes().for_each(|position| self.mark_changed(position));
+                for position in watch.take_changes() {
+                    self.mark_changed(position);
+                }
                 self.watch = Some(watch);
             }
             None => self.mark_all_changed(),
         }
         self.due.extend(std::mem::take(&mut self.postponed));
+
         let all = &self.all;
         self.due.retain(|at| all.get_index(*at as usize).is_some_and(|(_, it)| !it.is_idle()));
         self.due.sort_by_key(|at| all[*at as usize].rank);
         self.due.dedup();
         self.due.shrink_to(4 * all.len());
-        if let served @ 1.. = std::mem::take(&mut self.served) {
+
+        let served = std::mem::take(&mut self.served);
+        if served > 0 {
             self.postpone_after(BACKLOGS_READ_MIN + 2 * served);
         }
     }
@@ -195,7 +206,8 @@ impl SessionPartitions {
     /// because it has changed. It stays, since its few records may fit a nearly full response.
     fn postpone_after(&mut self, mut backlogs: usize) {
         let is_postponed = |position: &mut u32| {
-            let (has_backlog, is_late) = (self.all[*position as usize].has_backlog, backlogs == 0);
+            let has_backlog = self.all[*position as usize].has_backlog;
+            let is_late = backlogs == 0;
             backlogs = backlogs.saturating_sub(has_backlog.into());
             is_late && (has_backlog || self.watch.is_none())
         };
@@ -209,7 +221,8 @@ impl SessionPartitions {
 
     /// The subscription that a read of the due partitions must extend, if there is one.
     pub fn subscribe(&mut self, plan: &Plan) -> Option<SubscriptionHandle> {
-        Some(self.watch.as_mut()?.extend_to(plan, &self.due))
+        let watch = self.watch.as_mut()?;
+        Some(watch.extend_to(plan, &self.due))
     }
 
     /// Extends the selection to all partitions, in order. Returns the previous selection.
@@ -230,7 +243,8 @@ impl SessionPartitions {
     pub fn record_unsent(&mut self, read: impl IntoIterator<Item = SentState>) {
         for (position, state) in self.due.iter().zip(read) {
             let cached = &mut self.all[*position as usize];
-            cached.idle_offset = state.end_offset.filter(|_| !cached.differs_from(&state));
+            // A partition that the response must include stays due.
+            cached.idle_offset = if cached.differs_from(&state) { None } else { state.end_offset };
         }
     }
 
@@ -240,6 +254,7 @@ impl SessionPartitions {
         let cached = &mut self.all[self.due[slot] as usize];
         let is_included = cached.differs_from(sent);
         cached.remember(sent);
+
         if sent.bytes > 0 {
             self.served += 1;
             cached.rank = self.next_rank;

@@ -31,6 +31,7 @@ pub(super) async fn read_all(
     if let [(to, parts)] = plan {
         return read_on(shard, *to, parts, limits, budget, subscription).await;
     }
+
     let reads =
         plan.iter().map(|(to, parts)| read_on(shard, *to, parts, limits, budget, subscription));
     join_all(reads).await.into_iter().flatten().collect()
@@ -81,32 +82,40 @@ pub(super) async fn read_deferred(
 ) {
     let parts = plan.iter().flat_map(|(to, parts)| parts.iter().map(move |part| (*to, part)));
     let mut parts: Vec<(ShardId, &ReadPart)> = parts.collect();
+
     // Both lists consist of one sorted run per shard, which a stable sort merges.
     parts.sort_by_key(|(_, part)| part.slot);
     yield_if_slice_used().await;
     results.sort_by_key(|(slot, _)| *slot);
+
     let bytes_max_of = |at: usize| parts[at].1.bytes_max.unwrap_or(0);
-    let (mut budget, mut wave_end, mut previous) =
-        (ReadBudget::new(limits.bytes_max), 0, Wave::NONE);
+    let mut budget = ReadBudget::new(limits.bytes_max);
+    let mut wave_end = 0;
+    let mut previous = Wave::NONE;
     for at in 0..results.len() {
         yield_if_slice_used().await;
-        if at >= wave_end && is_deferred(&results[at]) && budget.reads_files() {
+
+        let starts_wave = at >= wave_end && is_deferred(&results[at]) && budget.reads_files();
+        if starts_wave {
             let deferred = (at..results.len()).filter(|at| is_deferred(&results[*at]));
             let len = previous.next_len(deferred.clone().map(bytes_max_of), budget.bytes_left());
+
             let mut by_shard: BTreeMap<ShardId, Vec<ReadPart>> = BTreeMap::new();
             for at in deferred.take(len) {
                 by_shard.entry(parts[at].0).or_default().push(*parts[at].1);
                 wave_end = at + 1;
             }
             let wave = Vec::from_iter(by_shard);
+
             previous = Wave { len, bytes: 0 };
-            for read in read_all(shard, &wave, limits, budget.at_most(shard_bytes_max), None).await
-            {
+            let reads = read_all(shard, &wave, limits, budget.at_most(shard_bytes_max), None).await;
+            for read in reads {
                 previous.bytes += read.1.as_ref().map_or(0, |read| read.bytes);
                 let place = results.partition_point(|(slot, _)| *slot < read.0);
                 results[place] = read;
             }
         }
+
         if let Ok(read) = &mut results[at].1 {
             budget.admit(bytes_max_of(at), read);
         }

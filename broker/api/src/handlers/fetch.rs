@@ -107,6 +107,7 @@ async fn read<'a>(
     if !watches {
         partitions.stop_watching();
     }
+
     // The response repeats the offsets of idle partitions, which must not be older than the request.
     if kind.is_full() {
         partitions.include_changes_in_flight();
@@ -165,7 +166,9 @@ async fn read<'a>(
         } else {
             partitions.record_unsent(states);
         }
-        if !wait_for_change(ctx, partitions, Instant::now() + wait, &mut now).await {
+
+        let is_connected = wait_for_change(ctx, partitions, Instant::now() + wait, &mut now).await;
+        if !is_connected {
             return Some((plan, budget));
         }
     }
@@ -180,7 +183,9 @@ async fn wait_for_change(
     now: &mut Instant,
 ) -> bool {
     let watch = partitions.watch().expect("only a fetch with a watch waits");
-    let (changed, expired) = (pin!(watch.changed()), pin!(sleep_until(deadline)));
+    let changed = pin!(watch.changed());
+    let expired = pin!(sleep_until(deadline));
+
     match select(pin!(ctx.connection.gone()), select(changed, expired)).await {
         Either::Left(_) => return false,
         Either::Right((Either::Left(_), _)) => {}
@@ -216,7 +221,8 @@ fn trim(results: &mut [PartitionResponse], partitions: &SessionPartitions, bytes
     for (response, (_, requested)) in results.iter_mut().zip(partitions.selected()) {
         let Ok(read) = &mut response.result else { continue };
         let partition_limit = usize::try_from(requested.bytes_max).unwrap_or(0);
-        if total > 0 && (total + read.bytes > bytes_max || read.bytes > partition_limit) {
+        let exceeds_limits = total + read.bytes > bytes_max || read.bytes > partition_limit;
+        if total > 0 && exceeds_limits {
             read.drop_records();
         }
         total += read.bytes;

@@ -40,6 +40,7 @@ impl PrefetchWindow {
                 None => Some(0),
             };
             let Some(bytes) = bytes else { return };
+
             self.parts.push_back(bytes);
             self.bytes += bytes;
             yield_if_slice_used().await;
@@ -48,7 +49,8 @@ impl PrefetchWindow {
 
     /// Records that the current part has been read.
     pub fn advance(&mut self) {
-        self.bytes -= self.parts.pop_front().unwrap_or(0);
+        let bytes = self.parts.pop_front().unwrap_or(0);
+        self.bytes -= bytes;
     }
 }
 
@@ -60,10 +62,18 @@ pub(super) fn has_segments(partition: &Partition) -> bool {
 /// Whether the read of `part` is expected to begin in the segments.
 pub(super) fn reads_segments(partition: &Partition, part: &ReadPart, limits: &ReadLimits) -> bool {
     let state = partition.state.borrow();
+    if part.offset.0 >= state.flushed_end() {
+        return false;
+    }
+
+    let serves_read =
+        if state.leads() { part.preferred.is_none() } else { limits.from_any_replica };
+    if !serves_read {
+        return false;
+    }
+
     let end =
-        || if limits.read_committed { state.last_stable_offset() } else { state.high_watermark() };
-    part.offset.0 < state.flushed_end()
-        && (if state.leads() { part.preferred.is_none() } else { limits.from_any_replica })
-        && state.read(part.offset.0, end(), 0, false, &mut Vec::new()) == ReadStart::Segments
-        && has_segments(partition)
+        if limits.read_committed { state.last_stable_offset() } else { state.high_watermark() };
+    let start = state.read(part.offset.0, end, 0, false, &mut Vec::new());
+    start == ReadStart::Segments && has_segments(partition)
 }

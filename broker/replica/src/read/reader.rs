@@ -73,29 +73,38 @@ impl PartitionReader {
         self.shard.metrics.partition_reads.add(parts.len() as u64);
         let mut results = Vec::with_capacity(parts.len());
         let mut window = PrefetchWindow::default();
+
         for (at, part) in parts.iter().enumerate() {
             if !results.is_empty() {
                 yield_if_slice_used().await;
             }
+
             let mut partition = self.partitions.get(part.partition);
-            if at + 1 < parts.len()
+            let loads_ahead = at + 1 < parts.len()
                 && budget.reads_files()
-                && partition.as_ref().is_some_and(|it| reads_segments(it, part, limits))
-            {
+                && partition.as_ref().is_some_and(|it| reads_segments(it, part, limits));
+            if loads_ahead {
                 let room = budget.bytes_left().min(self.log_store.read_cache.ahead_bytes_max());
                 window.fill(&self.partitions, &parts[at..], limits, room).await;
+                // Filling the window may yield, and the partition may leave this shard meanwhile.
                 partition = self.partitions.get(part.partition);
             }
-            let cold = partition.as_ref().filter(|it| it.state.borrow().cold_end().is_some());
-            let cold = cold.and_then(|_| self.cold_reader.get());
+
+            let has_cold_log =
+                partition.as_ref().is_some_and(|it| it.state.borrow().cold_end().is_some());
+            let cold = if has_cold_log { self.cold_reader.get() } else { None };
             let part = &cold.and_then(|cold| cold.skip_hole(part)).unwrap_or(*part);
+
             let result = match self.read_part(partition, part, budget, limits).await {
                 Err(failed @ (ReadError::OutOfRange | ReadError::Corrupt)) => {
-                    let cold = self.cold_reader.get();
-                    cold.map_or(Err(failed), |cold| cold.read(part, budget, limits, failed))
+                    match self.cold_reader.get() {
+                        Some(cold) => cold.read(part, budget, limits, failed),
+                        None => Err(failed),
+                    }
                 }
                 result => result,
             };
+
             if let Ok(read) = &result {
                 budget.spend(part.bytes_max.unwrap_or(0), read);
             }
@@ -112,24 +121,26 @@ impl PartitionReader {
         budget: ReadBudget,
         limits: &ReadLimits,
     ) -> Result<Read, ReadError> {
-        let partition =
-            partition.ok_or_else(|| match self.partitions.is_elsewhere(part.partition) {
-                true => ReadError::NotLeader,
-                false => ReadError::UnknownPartition,
-            })?;
+        let partition = partition.ok_or_else(|| {
+            let is_elsewhere = self.partitions.is_elsewhere(part.partition);
+            if is_elsewhere { ReadError::NotLeader } else { ReadError::UnknownPartition }
+        })?;
+
         loop {
             let rewrites = limits.read_committed.then(|| partition.log.rewrites());
             let mut read = self.read_batches(&partition, part, budget, limits).await?;
-            if limits.read_committed
+
+            let may_have_aborts = limits.read_committed
                 && partition.state.borrow().transactions().may_have_aborts_from(part.offset.0)
-                && read.records.iter().any(has_transactions)
-            {
+                && read.records.iter().any(has_transactions);
+            if may_have_aborts {
                 // Boxed to keep the future of every fetch small.
                 Box::pin(self.aborts.for_fetch(&partition, part.offset.0, &mut read)).await?;
                 if rewrites != Some(partition.log.rewrites()) {
                     continue;
                 }
             }
+
             partition.load.count_out(read.bytes);
             return Ok(read);
         }
@@ -146,6 +157,7 @@ impl PartitionReader {
         if rejects_as_offline(&self.images, partition) {
             return Err(ReadError::Storage);
         }
+
         let bytes_max = part.bytes_max.unwrap_or(0).min(budget.bytes_left());
         let first = budget.is_empty();
         let (mut read, limit, start) = {
@@ -160,6 +172,7 @@ impl PartitionReader {
                 }
                 self.raft.note_reader(state.group());
             }
+
             let mut read = empty_read(&state);
             let is_within = part.offset <= read.high_watermark;
             // A follower that lags cannot tell a divergence from epochs that it has yet to get.
@@ -187,10 +200,12 @@ impl PartitionReader {
                 read.records.clear();
                 start = ReadStart::Segments;
             }
+
             let has_data = matches!(start, ReadStart::Cache(_) | ReadStart::Segments);
             if has_data && part.bytes_max.is_none() {
                 return Err(ReadError::NegativeLimit);
             }
+
             match start {
                 ReadStart::OutOfRange => return Err(ReadError::OutOfRange),
                 ReadStart::AtEnd => return Ok(read),
@@ -204,9 +219,11 @@ impl PartitionReader {
             }
             (read, limit, start)
         };
+
         if start == ReadStart::Segments && !budget.reads_files() {
             return Ok(Read { outcome: ReadOutcome::Deferred, ..read });
         }
+
         if start == ReadStart::Segments && (bytes_max > 0 || first) {
             let request = ReadRequest {
                 offset: part.offset.0,
@@ -216,9 +233,11 @@ impl PartitionReader {
             };
             // Boxed to keep the future of every fetch small.
             let stored = Box::pin(self.read_stored(partition, request, limits)).await?;
+
             read.outcome = ReadOutcome::after_records(stored.has_more());
             read.records = stored.finish();
             read.bytes = read.records.iter().map(Bytes::len).sum();
+
             if partition.state().tail().has_evicted(part.offset.0) {
                 partition.tail.capacity.count_miss(read.bytes, partition.tail.get());
             }
@@ -238,8 +257,16 @@ impl PartitionReader {
         };
         // Beyond the high watermark, the fetch ends with an error of its own.
         let is_at_end = (state.last_stable_offset()..=state.high_watermark()).contains(&offset.0);
-        is_leaderless(&self.raft, state.group())
-            || is_at_end && is_out_of_sync() && !Mutant::LeaderlessReplicaServes.is_on()
+
+        if is_leaderless(&self.raft, state.group()) {
+            return true;
+        }
+
+        let is_stalled = is_at_end && is_out_of_sync();
+        if is_stalled && Mutant::LeaderlessReplicaServes.is_on() {
+            return false;
+        }
+        is_stalled
     }
 
     /// Reads from the segments through the read cache. `None` in the place of any error.
@@ -248,11 +275,20 @@ impl PartitionReader {
         partition: &Partition,
         request: ReadRequest,
     ) -> Option<Vec<ReadBatches>> {
-        has_segments(partition).then_some(())?;
+        if !has_segments(partition) {
+            return None;
+        }
+
         let found = deferred(pin!(partition.log.read_cached(request))).await;
         let metrics = &self.shard.metrics;
         metrics.read_cache_bytes.set(self.log_store.read_cache.bytes() as u64);
-        let found = found.filter(|_| has_segments(partition))?;
+        let found = found?;
+
+        // The partition may have left this shard, or gone offline, during the read.
+        if !has_segments(partition) {
+            return None;
+        }
+
         metrics.segment_reads.add(1);
         metrics.segment_reads_in_place.add(found.is_hit.into());
         Some(found.pieces)
@@ -275,10 +311,13 @@ impl PartitionReader {
                 stored.accept_all(&pieces);
                 continue;
             }
-            stored.accept(&match self.read_segments(partition, next).await {
-                Err(failed @ (ReadError::Corrupt | ReadError::Storage))
-                    if !Mutant::OtherReplicasNotRead.is_on() =>
-                {
+
+            let read = match self.read_segments(partition, next).await {
+                Err(failed @ (ReadError::Corrupt | ReadError::Storage)) => {
+                    if Mutant::OtherReplicasNotRead.is_on() {
+                        return Err(failed);
+                    }
+
                     let read = self.read_fallback.read(partition.id, next, failed).await?;
                     if limits.read_committed {
                         check_outcomes_known(partition, &read.bytes)?;
@@ -286,7 +325,8 @@ impl PartitionReader {
                     read
                 }
                 read => read?,
-            });
+            };
+            stored.accept(&read);
         }
         Ok(stored)
     }
@@ -332,6 +372,7 @@ impl PartitionReader {
         if is_unflushed {
             return Err(ReadError::Storage);
         }
+
         match self.read_files(partition, request).await {
             // Other offsets must fail, or a stray would pass for the proof that it is redundant.
             Err(failed @ (ReadError::Corrupt | ReadError::Storage))
@@ -381,6 +422,7 @@ impl PartitionReader {
             // Boxed to keep the future of every fetch small.
             return Box::pin(read_offline(partition, request)).await;
         }
+
         match deferred(partition.log.read(request)).await {
             // Another shard may have changed the files since.
             _ if !partition.is_owned.get() => Err(ReadError::NotLeader),
@@ -402,7 +444,10 @@ fn read_tail(partition: &Partition, request: &ReadRequest) -> Option<ReadBatches
     let mut batches = Vec::new();
     let state = partition.state.borrow();
     let start = state.read(offset, offset_end, bytes_max, min_one_batch, &mut batches);
-    matches!(start, ReadStart::Cache(_)).then_some(())?;
+    if !matches!(start, ReadStart::Cache(_)) {
+        return None;
+    }
+
     let next_offset = end_offset(&batches).unwrap_or(offset);
     Some(ReadBatches { bytes: batches.concat().into(), next_offset })
 }
@@ -450,11 +495,13 @@ pub fn diverging(
     if part.last_fetched_epoch.0 < 0 {
         return Ok(None);
     }
+
     let log_end_offset = state.log_end_offset();
     let (epoch, end) = state.epochs().end_offset_for(part.last_fetched_epoch.0, log_end_offset);
     if epoch < 0 || end < 0 {
         return Err(ReadError::OutOfRange);
     }
+
     let diverges = epoch < part.last_fetched_epoch.0 || end < part.offset.0;
     Ok(diverges.then_some((LeaderEpoch(epoch), Offset(end))))
 }

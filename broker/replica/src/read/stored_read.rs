@@ -32,9 +32,13 @@ impl StoredRead {
 
     /// What to read next; `None` once the response is complete.
     pub fn next_request(&self) -> Option<ReadRequest> {
+        if self.is_done {
+            return None;
+        }
+
         let bytes_min = if self.last_empty.is_some() { SKIP_BYTES_MIN } else { 0 };
         let bytes_max = self.request.bytes_max.max(bytes_min);
-        (!self.is_done).then_some(ReadRequest { bytes_max, ..self.request })
+        Some(ReadRequest { bytes_max, ..self.request })
     }
 
     /// Takes the result of [`StoredRead::next_request`]: whole batches, already verified.
@@ -42,11 +46,13 @@ impl StoredRead {
         // The batches with records since the last empty one.
         let mut run = 0..0;
         self.is_done = read.bytes.is_empty();
+
         for header in record::batches(&read.bytes).map_while(Result::ok).map(|it| it.header) {
             let end = run.end + header.size;
             if header.records_count == 0 {
                 self.last_empty = Some(read.bytes.slice(run.end..end));
-                self.push(&read.bytes, std::mem::replace(&mut run, end..end));
+                self.push(&read.bytes, run);
+                run = end..end;
             } else if self.fits(header.size) {
                 self.bytes += header.size;
                 run.end = end;
@@ -56,8 +62,10 @@ impl StoredRead {
             }
             self.request.offset = header.next_offset();
         }
+
         self.is_done |= run.end == 0 || self.bytes > 0 || !self.has_more();
         self.push(&read.bytes, run);
+
         detach_if_sparse(&mut self.records, read.bytes.len());
         detach_if_sparse(self.last_empty.as_mut_slice(), read.bytes.len());
     }

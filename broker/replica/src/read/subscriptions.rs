@@ -110,7 +110,9 @@ impl Subscriptions {
     }
 
     fn next_number(&self) -> u64 {
-        self.next_number.replace(self.next_number.get() + 1)
+        let number = self.next_number.get();
+        self.next_number.set(number + 1);
+        number
     }
 
     fn subscriber(self: &Rc<Self>, handle: &SubscriptionHandle) -> Subscriber {
@@ -123,7 +125,8 @@ impl Subscriptions {
         let in_flight = handle.in_flight.clone();
         let signal = FetchSignal::relayed(self.next_number(), in_flight, self.router.id);
         let relay = self.clone().run_relay_loop(handle.clone(), signal.clone());
-        Subscriber { signal, partitions, _relay: Some(task::spawn(Class::Latency, relay)) }
+        let relay = task::spawn(Class::Latency, relay);
+        Subscriber { signal, partitions, _relay: Some(relay) }
     }
 
     async fn run_relay_loop(self: Rc<Self>, handle: SubscriptionHandle, signal: Rc<FetchSignal>) {

@@ -51,21 +51,31 @@ impl FetchRequestView {
     pub fn parse(body: Bytes, version: i16, partitions_max: usize) -> Result<Self, WireError> {
         let flexible = version >= FLEXIBLE_FROM;
         let mut r = Reader::new(&body);
+
         let mut replica_id = -1;
         let mut replica_epoch = -1;
         if version < REPLICA_STATE_FROM {
             replica_id = r.i32()?;
         }
-        let (max_wait_ms, min_bytes, max_bytes) = (r.i32()?, r.i32()?, r.i32()?);
+
+        let max_wait_ms = r.i32()?;
+        let min_bytes = r.i32()?;
+        let max_bytes = r.i32()?;
         let isolation_level = r.i8()?;
-        let (session_id, session_epoch) =
-            if version >= SESSIONS_FROM { (r.i32()?, r.i32()?) } else { (0, -1) };
+
+        let mut session_id = 0;
+        let mut session_epoch = -1;
+        if version >= SESSIONS_FROM {
+            session_id = r.i32()?;
+            session_epoch = r.i32()?;
+        }
+
         let topic_count = r.array_len(flexible)? as u32;
         let topics_at = r.position() as u32;
         let mut partition_count = 0;
         let mut budget = PartitionBudget::new(partitions_max);
         for _ in 0..topic_count {
-            let count = topic_head(&mut r, version)?.2;
+            let (_, _, count) = topic_head(&mut r, version)?;
             budget.take(count)?;
             partition_count += count;
             for _ in 0..count {
@@ -73,33 +83,38 @@ impl FetchRequestView {
             }
             skip_tags(&mut r, flexible)?;
         }
+
         let mut forgotten_count = 0;
         if version >= SESSIONS_FROM {
             forgotten_count = r.array_len(flexible)? as u32;
         }
         let forgotten_at = r.position() as u32;
         for _ in 0..forgotten_count {
-            let count = topic_head(&mut r, version)?.2;
+            let (_, _, count) = topic_head(&mut r, version)?;
             budget.take(count)?;
             r.take(4 * count as usize)?;
             skip_tags(&mut r, flexible)?;
         }
+
         let mut rack = 0..0;
         if version >= RACK_FROM {
             let len = r.string(flexible)?.len() as u32;
             rack = r.position() as u32 - len..r.position() as u32;
         }
+
         if flexible {
             r.tagged_fields(|tag, r| match tag {
                 0 => r.nullable_string(true).map(|_| true),
                 1 if version >= REPLICA_STATE_FROM => {
-                    (replica_id, replica_epoch) = (r.i32()?, r.i64()?);
+                    replica_id = r.i32()?;
+                    replica_epoch = r.i64()?;
                     r.skip_tagged_fields()?;
                     Ok(true)
                 }
                 _ => Ok(false),
             })?;
         }
+
         Ok(Self {
             version,
             replica_id,
@@ -172,7 +187,8 @@ fn topic_head<'a>(r: &mut Reader<'a>, version: i16) -> Result<TopicHead<'a>, Wir
     } else {
         (r.string(flexible)?, Uuid::nil())
     };
-    Ok((name, id, r.array_len(flexible)? as u32))
+    let partition_count = r.array_len(flexible)? as u32;
+    Ok((name, id, partition_count))
 }
 
 fn skip_tags(r: &mut Reader<'_>, flexible: bool) -> Result<(), WireError> {
@@ -242,10 +258,13 @@ impl<'a> Iterator for FetchTopics<'a> {
         let (name, topic_id, left) = topic_head(&mut self.reader, self.version).ok()?;
         let partitions =
             FetchPartitions { version: self.version, reader: self.reader.clone(), left };
+
+        // The topic has its own reader, so this one skips to the next topic.
         for _ in 0..left {
             partition(&mut self.reader, self.version).ok()?;
         }
         skip_tags(&mut self.reader, self.version >= FLEXIBLE_FROM).ok()?;
+
         let name = std::str::from_utf8(name).unwrap_or(INVALID_NAME);
         Some(FetchTopic { name, topic_id, partitions })
     }

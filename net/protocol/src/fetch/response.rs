@@ -109,17 +109,20 @@ impl FetchResponseWriter {
         let flexible = version >= FLEXIBLE_FROM;
         let capacity = (64 + topics * 128).min(CAPACITY_GUESS_MAX);
         let mut frame = FrameBuilder::new(BytesMut::with_capacity(capacity));
+
         let out = frame.out();
         out.put_i32(correlation_id);
         if response_header_version(ApiKey::Fetch as i16, version) >= 1 {
             out.put_u8(0);
         }
+
         out.put_i32(throttle_time_ms);
         if version >= SESSIONS_FROM {
             out.put_i16(error.code());
             out.put_i32(session_id);
         }
         out.put_array_len(flexible, Some(topics));
+
         Self { frame, version, flexible, topics_left: topics, partitions_left: 0, in_topic: false }
     }
 
@@ -132,6 +135,7 @@ impl FetchResponseWriter {
         self.topics_left -= 1;
         self.partitions_left = partitions;
         self.in_topic = true;
+
         let out = self.frame.out();
         if self.version >= TOPIC_IDS_FROM {
             out.put_slice(topic_id.as_bytes());
@@ -145,7 +149,9 @@ impl FetchResponseWriter {
     pub fn partition(&mut self, p: &PartitionData<'_>) {
         assert!(self.partitions_left > 0, "more partitions than declared");
         self.partitions_left -= 1;
-        let (version, flexible) = (self.version, self.flexible);
+
+        let version = self.version;
+        let flexible = self.flexible;
         let out = self.frame.out();
         out.put_i32(p.index);
         out.put_i16(p.error.code());
@@ -154,19 +160,23 @@ impl FetchResponseWriter {
         if version >= LOG_START_OFFSET_FROM {
             out.put_i64(p.log_start_offset);
         }
+
         out.put_array_len(flexible, p.aborted_transactions.map(<[_]>::len));
         for t in p.aborted_transactions.into_iter().flatten() {
             out.put_i64(t.producer_id);
             out.put_i64(t.first_offset);
             out.put_no_tags(flexible);
         }
+
         if version >= PREFERRED_READ_REPLICA_FROM {
             out.put_i32(p.preferred_read_replica);
         }
+
         out.put_bytes_len(flexible, Some(p.records.iter().map(Bytes::len).sum()));
         for records in p.records {
             self.frame.attach(records.clone());
         }
+
         if version >= TAGGED_FROM {
             put_partition_tags(self.frame.out(), p);
         }
@@ -195,6 +205,7 @@ impl FetchResponseWriter {
     pub fn finish(mut self, endpoints: &[NodeEndpoint<'_>]) -> Vec<Bytes> {
         self.close_topic();
         assert!(self.topics_left == 0, "{} topics are missing", self.topics_left);
+
         let out = self.frame.out();
         if self.version >= ENDPOINTS_FROM && !endpoints.is_empty() {
             out.put_slice(&[1, 0]);
@@ -211,6 +222,7 @@ fn put_partition_tags(out: &mut BytesMut, p: &PartitionData<'_>) {
         + u8::from(p.current_leader.is_some())
         + u8::from(p.snapshot_id.is_some());
     out.put_u8(count);
+
     if let Some(d) = p.diverging_epoch {
         out.put_slice(&[0, 13]);
         out.put_i32(d.epoch);

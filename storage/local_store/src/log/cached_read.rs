@@ -29,11 +29,16 @@ impl Log {
     /// Like [`Log::read`], but a batch is copied and verified only when it enters the cache. Returns
     /// `None` in the place of any error, and at the end of the log.
     pub async fn read_cached(self: &Rc<Log>, request: ReadRequest) -> Option<CachedBatches> {
-        let (cache, first_key) = (&self.dir.store.read_cache, self.key_of(request.offset)?);
-        let offset_end = self.locate(request.offset).await.ok()?.end_offset.min(request.offset_end);
+        let cache = &self.dir.store.read_cache;
+        let first_key = self.key_of(request.offset)?;
+        let segment_end = self.locate(request.offset).await.ok()?.end_offset;
+        let offset_end = segment_end.min(request.offset_end);
         let bytes_max = request.bytes_max.min(READ_BYTES_MAX);
         let mut rest = ReadRequest { bytes_max, offset_end, ..request };
-        let (mut pieces, mut is_hit, mut last) = (Vec::new(), true, None);
+
+        let mut pieces = Vec::new();
+        let mut is_hit = true;
+        let mut last = None;
         while rest.offset < offset_end {
             let key = ChunkKey { offset: rest.offset, ..first_key };
             let mut chunk = cache.get(key);
@@ -42,17 +47,27 @@ impl Log {
                 chunk = self.load(key, bytes_max, &rest).await;
             }
             let Some(chunk) = chunk else { break };
-            let (mut piece, chunk) = (chunk.select(&rest), last.insert(chunk));
+
+            let mut piece = chunk.select(&rest);
+            let chunk = last.insert(chunk);
             if cache.is_pinned() {
                 detach_if_sparse(std::slice::from_mut(&mut piece.bytes), chunk.allocation_bytes);
             }
-            (rest.offset, rest.min_one_batch) = (piece.next_offset, false);
+
+            rest.offset = piece.next_offset;
+            rest.min_one_batch = false;
             rest.bytes_max = rest.bytes_max.saturating_sub(piece.bytes.len());
-            pieces.extend((!piece.bytes.is_empty()).then_some(piece));
-            if rest.offset < chunk.next_offset || chunk.next_batch_bytes > rest.bytes_max {
+            if !piece.bytes.is_empty() {
+                pieces.push(piece);
+            }
+
+            let is_at_limit =
+                rest.offset < chunk.next_offset || chunk.next_batch_bytes > rest.bytes_max;
+            if is_at_limit {
                 break;
             }
         }
+
         self.check_key(first_key)?;
         match last {
             None if self.may_fit(&rest) => return None,
@@ -70,11 +85,16 @@ impl Log {
     pub fn prefetch(self: &Rc<Log>, offset: i64, bytes_max: usize, room: usize) -> Option<usize> {
         let Some(key) = self.key_of(offset) else { return Some(0) };
         let bytes_max = bytes_max.min(READ_BYTES_MAX).min(self.segment_bytes_from(offset) as usize);
-        (bytes_max <= room).then_some(())?;
+        if bytes_max > room {
+            return None;
+        }
+
         let cache = &self.dir.store.read_cache;
         let is_missing = cache.get(key).is_none() && cache.load_at(key).is_none();
         if is_missing && self.batch_bytes_at(offset).max(1) <= bytes_max {
-            cache.has_room_to_load(bytes_max).then_some(())?;
+            if !cache.has_room_to_load(bytes_max) {
+                return None;
+            }
             ChunkLoad { log: Rc::clone(self), key, bytes_max, min_one_batch: false }.start();
         }
         Some(bytes_max)
@@ -95,9 +115,12 @@ impl Log {
                 return chunk;
             }
         }
+
         let own =
             ChunkLoad { log: Rc::clone(self), key, bytes_max, min_one_batch: rest.min_one_batch };
-        cache.load_at(key).unwrap_or_else(|| own.start()).wait().await
+        // Another reader may have started a load during the wait above.
+        let load = cache.load_at(key).unwrap_or_else(|| own.start());
+        load.wait().await
     }
 
     /// Loads the chunk after `last` for a reader that has continued at `key`. The age of its previous
@@ -118,15 +141,19 @@ impl Log {
     fn key_of(&self, offset: i64) -> Option<ChunkKey> {
         self.dir.check().ok()?;
         let segments = &self.inner.borrow().segments;
-        let (state, generation) = (segments.state(), segments.generation());
+        let state = segments.state();
+        let generation = segments.generation();
+
         let is_stored = (state.log_start_offset..state.end_offset).contains(&offset);
         let key = ChunkKey { log: self.dir.id, rewrites: segments.rewrites(), offset };
+        // The generation is odd while a segment is being replaced.
         (is_stored && generation.is_multiple_of(2)).then_some(key)
     }
 
     /// `None` if the batches at `key` have been deleted, or may have been replaced.
     pub(super) fn check_key(&self, key: ChunkKey) -> Option<()> {
-        (self.key_of(key.offset)? == key).then_some(())
+        let current = self.key_of(key.offset)?;
+        if current == key { Some(()) } else { None }
     }
 
     /// False if the first batch is known to exceed the limit.

@@ -30,7 +30,8 @@ impl Chunk {
         allocated_at: u64,
         allocation_bytes: usize,
     ) -> Chunk {
-        let (ReadBatches { bytes, next_offset }, mut index) = (batches, Vec::new());
+        let ReadBatches { bytes, next_offset } = batches;
+        let mut index = Vec::new();
         for (position, header) in headers(&bytes, 0).step_by(INDEX_INTERVAL_BATCHES).skip(1) {
             index.push((header.base_offset, position));
             yield_if_slice_used().await;
@@ -42,14 +43,17 @@ impl Chunk {
     pub fn select(&self, request: &ReadRequest) -> ReadBatches {
         let start = self.position_of(request.offset);
         let first = headers(&self.bytes, start).next().map(|(_, header)| header);
-        let first_bytes = first.filter(|_| request.min_one_batch).map_or(0, |it| it.size);
+        let first_bytes = if request.min_one_batch { first.map_or(0, |it| it.size) } else { 0 };
         let end_max = start.saturating_add(request.bytes_max.max(first_bytes));
         let fits = |base_offset, end| base_offset < request.offset_end && end <= end_max;
+
         // The walk begins one entry early, because the last batch that fits gives the next offset.
         let entries = self.index.partition_point(|(offset, position)| fits(*offset, *position));
         let from = entries.checked_sub(2).map_or(start, |at| self.index[at].1.max(start));
         let ends = headers(&self.bytes, from).map(|(at, header)| (at + header.size, header));
-        match ends.take_while(|(end, header)| fits(header.base_offset, *end)).last() {
+        let last_fitting = ends.take_while(|(end, header)| fits(header.base_offset, *end)).last();
+
+        match last_fitting {
             Some((end, last)) => {
                 ReadBatches { bytes: self.bytes.slice(start..end), next_offset: last.next_offset() }
             }

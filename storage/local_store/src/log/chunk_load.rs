@@ -46,7 +46,11 @@ impl ChunkLoad {
         let run = async move {
             let generation = || self.log.inner.borrow().segments.generation();
             let before = generation();
-            let chunk = deferred(Box::pin(self.run())).await.filter(|_| generation() == before);
+            let mut chunk = deferred(Box::pin(self.run())).await;
+            if generation() != before {
+                // A segment was replaced meanwhile, so the chunk may mix old and new data.
+                chunk = None;
+            }
             self.log.dir.store.read_cache.end_load(self.key, chunk);
         };
         spawn(Class::Latency, run).detach();
@@ -57,35 +61,49 @@ impl ChunkLoad {
         self.log.check_key(self.key)?;
         let place = self.log.find_segment(self.key.offset).await.ok()?;
         let Filled { scan, allocated_at, allocation_bytes } = self.read(&place).await?;
+
         let bytes = scan.buffered();
         let valid = self.log.valid_batches(&scan, bytes.len(), i64::MAX, &place).await.ok()?;
         let ValidBatches { end, next_offset, .. } = valid;
+
         let next = scan.header_ahead(end).await.ok()?.map(|header| header.size);
         let next_bytes = next.filter(|size| (end + size) as u64 <= scan.remaining()).unwrap_or(0);
         self.add_hint(&place, next_offset, scan.position + end as u64, next_bytes)?;
+
         let batches = valid.corrected(bytes.slice(..end));
         Some(Chunk::new(batches, next_bytes, allocated_at, allocation_bytes).await)
     }
 
     /// Reads at least the first batch. That takes one read if its position is known.
     async fn read(&self, place: &Place) -> Option<Filled> {
-        let (offset, mut filled, mut found) = (self.key.offset, None, None);
+        let offset = self.key.offset;
+        let mut filled = None;
+        let mut found = None;
         if let Some(position) = place.expected_position(offset) {
             let read = self.fill(place, position, self.log.batch_bytes_at(offset)).await?;
-            let first = filled.insert(read).scan.header().await.ok().flatten();
+            let stored = filled.insert(read);
+            let first = stored.scan.header().await.ok().flatten();
             found = first.filter(|it| it.base_offset == offset).map(|it| (position, it.size));
         }
+
         if found.is_none() {
             let (scan, first) = self.log.scan_from(place, offset, SEEK_BYTES).await.ok()??;
             found = Some((scan.position, first.size));
         }
         let (position, size) = found?;
-        match filled.filter(|it| it.scan.position == position && it.scan.buffered().len() >= size) {
+
+        let has_first_batch =
+            |it: &Filled| it.scan.position == position && it.scan.buffered().len() >= size;
+        match filled.filter(has_first_batch) {
             Some(filled) => Some(filled),
             None if size <= self.bytes_max || self.min_one_batch => {
                 self.fill(place, position, size).await
             }
-            None => self.add_hint(place, offset, position, size).and(None),
+            None => {
+                // The size in the hint spares later readers a load of a batch that is too large.
+                self.add_hint(place, offset, position, size)?;
+                None
+            }
         }
     }
 
@@ -95,12 +113,16 @@ impl ChunkLoad {
         let skipped = position as usize % ALIGNMENT;
         let len = skipped + read_bytes(self.bytes_max, first_bytes, left as usize);
         let page_cache = self.count_miss(len);
+
         let (file, path) = dir.open_required(place.base_offset, FileKind::Log).await.ok()?;
         let ((buffer, allocation), allocated_at) =
             dir.store.read_cache.allocate(self.key, len).await;
         let read = file.read_into(position - skipped as u64, len, buffer, page_cache).await;
+
         let allocation_bytes = allocation.bytes;
-        let bytes = allocation.freeze(read.ok().filter(|it| it.len() == len)?);
+        let buffer = read.ok().filter(|it| it.len() == len)?;
+        let bytes = allocation.freeze(buffer);
+
         let mut scan = SegmentScan::new(file, path, position, place.limit, BATCH_OVERHEAD);
         scan.set_buffered(bytes.slice(skipped..));
         Some(Filled { scan, allocated_at, allocation_bytes })
@@ -130,7 +152,9 @@ impl ChunkLoad {
         batch_bytes: usize,
     ) -> Option<()> {
         self.log.check_key(self.key)?;
-        let (base_offset, read_from) = (place.base_offset, self.key.offset);
+
+        let base_offset = place.base_offset;
+        let read_from = self.key.offset;
         let hint = Hint { offset, base_offset, position, batch_bytes, read_from };
         self.log.inner.borrow_mut().segments.add_hint(hint);
         Some(())
@@ -140,7 +164,8 @@ impl ChunkLoad {
 /// How many of the `left` bytes to read. A partial batch at the end is read in vain, so this expects
 /// batches of about the size of the first. It adds the next header, which confirms their offsets.
 fn read_bytes(bytes_max: usize, first_bytes: usize, left: usize) -> usize {
-    let batches = match bytes_max.checked_div(first_bytes).filter(|_| left > bytes_max) {
+    let count = if left > bytes_max { bytes_max.checked_div(first_bytes) } else { None };
+    let batches = match count {
         None => bytes_max,
         Some(0 | 1) => first_bytes,
         Some(count) => bytes_max.min(count * first_bytes + first_bytes / 16),

@@ -28,7 +28,10 @@ impl EpochCache {
     /// Applies `change`, which returns whether it changed anything. Returns false if the epochs are
     /// not loaded.
     pub fn update(&mut self, change: impl FnOnce(&mut LeaderEpochs) -> bool) -> bool {
-        self.0.as_mut().map(|loaded| loaded.is_dirty |= change(&mut loaded.epochs)).is_some()
+        let Some(loaded) = &mut self.0 else { return false };
+        let has_changed = change(&mut loaded.epochs);
+        loaded.is_dirty |= has_changed;
+        true
     }
 
     /// The content that the file should have, if it lacks it.
@@ -37,7 +40,9 @@ impl EpochCache {
     }
 
     pub fn mark_saved(&mut self) {
-        self.0.iter_mut().for_each(|loaded| loaded.is_dirty = false);
+        if let Some(loaded) = &mut self.0 {
+            loaded.is_dirty = false;
+        }
     }
 }
 
@@ -57,7 +62,8 @@ impl Log {
 
         self.load_epochs().await?;
         let mut inner = self.inner.borrow_mut();
-        if inner.epochs.update(|epochs| epochs.assign(epoch, batch.base_offset)) {
+        let is_loaded = inner.epochs.update(|epochs| epochs.assign(epoch, batch.base_offset));
+        if is_loaded {
             inner.segments.note_epoch(epoch);
         }
         Ok(())
@@ -68,8 +74,10 @@ impl Log {
         if self.inner.borrow().epochs.0.is_some() {
             return Ok(());
         }
+
         let path = self.dir().join(LEADER_EPOCH_CHECKPOINT);
-        let (mut epochs, mut is_corrupt) = (LeaderEpochs::default(), false);
+        let mut epochs = LeaderEpochs::default();
+        let mut is_corrupt = false;
         if let Some(bytes) = read_small(&path).await? {
             let read = LeaderEpochs::from_file(&String::from_utf8_lossy(&bytes));
             is_corrupt = read.is_none();
@@ -78,7 +86,11 @@ impl Log {
         if is_corrupt {
             tracing::error!(file = %path.display(), "resetting corrupt leader epoch checkpoint");
         }
-        let is_dirty = is_corrupt | epochs.truncate_to(self.log_start_offset()..self.end_offset());
+
+        let was_truncated = epochs.truncate_to(self.log_start_offset()..self.end_offset());
+        let is_dirty = is_corrupt || was_truncated;
+
+        // Another task may have loaded the epochs, and changed them, during the read.
         self.inner.borrow_mut().epochs.0.get_or_insert(Loaded { epochs, is_dirty });
         Ok(())
     }
@@ -87,12 +99,16 @@ impl Log {
 /// Replaces the leader epochs with `known`, those of the partition, if their file was lost.
 /// Returns whether it did; the next sync writes the file.
 pub async fn restore_epochs(log: &Log, mut known: LeaderEpochs) -> Result<bool, LogError> {
-    let (stored, start) = (log.leader_epochs().await?, log.log_start_offset());
+    let stored = log.leader_epochs().await?;
+    let start = log.log_start_offset();
     known.truncate_to(start..log.end_offset());
     if stored.epoch_of(start).is_some() || known.epoch_of(start).is_none() {
         return Ok(false);
     }
-    stored.entries().iter().for_each(|it| _ = known.assign(it.epoch, it.start_offset));
+
+    for entry in stored.entries() {
+        known.assign(entry.epoch, entry.start_offset);
+    }
     log.inner.borrow_mut().epochs.0 = Some(Loaded { epochs: known, is_dirty: true });
     Ok(true)
 }

@@ -39,12 +39,20 @@ impl Hints {
         let read_offset = hint.read_from;
         let joined = [read_offset, hint.offset].into_iter().filter_map(|it| self.get(it));
         hint.read_from = joined.fold(read_offset, |from, old| from.min(old.read_from));
+
         let hints = &mut self.0;
         hints.retain(|(old, _)| old.offset != hint.offset);
-        hints.iter_mut().for_each(|(old, is_used)| *is_used |= old.offset == read_offset);
+        for (old, is_used) in hints.iter_mut() {
+            *is_used |= old.offset == read_offset;
+        }
+
         match hints.iter().position(|(_, is_used)| *is_used) {
-            Some(used) if hints.len() >= HINTS_MIN => _ = hints.remove(used),
-            None if hints.len() >= HINTS_MAX => _ = hints.remove(0),
+            Some(used) if hints.len() >= HINTS_MIN => {
+                hints.remove(used);
+            }
+            None if hints.len() >= HINTS_MAX => {
+                hints.remove(0);
+            }
             Some(_) | None => {}
         }
         hints.push((hint, false));

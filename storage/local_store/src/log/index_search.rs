@@ -44,14 +44,18 @@ pub(super) async fn index_position(
         return Ok(0);
     };
     let (segment, _) = dir.open_required(base, FileKind::Log).await?;
-    let (mut wanted, mut fallback) = (offset - base, 0);
+
+    let mut wanted = offset - base;
+    let mut fallback = 0;
     for _ in 0..INDEX_ENTRIES_TRIED_MAX {
         let before = |entry: &[u8]| i64::from(offset_index::entry(entry, 0).0) <= wanted;
         let Some(entry) = index.last_entry(offset_index::ENTRY_BYTES, before).await? else {
             return Ok(0);
         };
         let (relative, position) = offset_index::entry(&entry, 0);
-        let (relative, position) = (i64::from(relative), u64::from(position));
+        let relative = i64::from(relative);
+        let position = u64::from(position);
+
         let Ok(bytes) = segment.read_at(position, layout::BATCH_OVERHEAD).await else {
             // The caller's own read reports the error.
             return Ok(position);
@@ -113,7 +117,9 @@ impl IndexFile {
                 read => read.map(|bytes| (bytes.len() >= wanted).then_some(bytes)),
             }
         };
-        let (mut low, mut high) = (0, *index_bytes as usize / entry_bytes);
+
+        let mut low = 0;
+        let mut high = *index_bytes as usize / entry_bytes;
         let mut found = None;
         while high - low > BLOCK_ENTRIES {
             let middle = low + (high - low) / 2;
@@ -125,10 +131,13 @@ impl IndexFile {
                 high = middle;
             }
         }
+
         if high > low {
             let Some(block) = read(low, high - low).await? else { return Ok(None) };
             let entries = block.chunks_exact(entry_bytes);
-            found = entries.take_while(|entry| before(entry)).last().map(<[u8]>::to_vec).or(found);
+            if let Some(last) = entries.take_while(|entry| before(entry)).last() {
+                found = Some(last.to_vec());
+            }
         }
         Ok(found)
     }

@@ -142,10 +142,12 @@ impl Log {
         Box::pin(async move {
             let offset = request.offset;
             self.inner.borrow().segments.check_range(offset)?;
+
             loop {
                 if offset >= self.end_offset() {
                     return Ok(ReadBatches { bytes: Bytes::new(), next_offset: offset });
                 }
+
                 let generation = self.generation().await?;
                 let place = self.find_segment(offset).await?;
                 let read = self.read_at(&place, offset, &request).await;
@@ -153,6 +155,7 @@ impl Log {
                     // A segment was replaced meanwhile, so the read may mix old and new data.
                     continue;
                 }
+
                 match read {
                     Ok(Some(batches)) => return Ok(batches),
                     // Every segment's last batch ends where the next segment begins, even after
@@ -200,12 +203,14 @@ impl Log {
         let scan_at = |position| {
             SegmentScan::new(file.clone(), path.clone(), position, place.limit, read_bytes)
         };
+
         let mut scan = scan_at(place.start.position(&self.dir, base, offset).await?);
         if matches!(place.start, Start::Exact(_)) && !scan.begins_at(offset).await? {
             // Compaction left a gap here, or the hint is based on a misread batch length.
             let start = self.inner.borrow().segments.start_without_hint(base, offset);
             scan = scan_at(start.position(&self.dir, base, offset).await?);
         }
+
         let began = scan.position;
         let (passed, found) = match walk_to(&mut scan, place, offset).await {
             Err(error) if error.is_corruption() => {
@@ -217,6 +222,7 @@ impl Log {
             }
             walked => walked?,
         };
+
         if let Some(passed) = passed
             && found.is_none_or(|header| header.base_offset > offset)
         {
@@ -274,9 +280,8 @@ impl Log {
     ) -> Result<ReadBatches, LogError> {
         let offset = request.offset;
         let nothing = ReadBatches { bytes: Bytes::new(), next_offset: offset };
-        if first.base_offset >= request.offset_end
-            || (first.size > request.bytes_max && !request.min_one_batch)
-        {
+        let is_too_large = first.size > request.bytes_max && !request.min_one_batch;
+        if first.base_offset >= request.offset_end || is_too_large {
             return Ok(nothing);
         }
 
@@ -285,11 +290,13 @@ impl Log {
         if scan.buffered().len() < first.size.max(wanted / 2) {
             scan.fill(first.size, wanted).await?;
         }
+
         let valid = self.valid_batches(&scan, wanted, request.offset_end, place).await?;
         let ValidBatches { end, next_offset, .. } = valid;
         if next_offset < request.offset_end {
             scan.prefetch(end, wanted);
         }
+
         let hint = Hint {
             offset: next_offset,
             base_offset: place.base_offset,
@@ -373,6 +380,7 @@ impl Log {
             previous = Some(header);
             runtime::task::yield_if_needed().await;
         }
+
         match valid.end {
             0 => Err(scan.corrupt("a batch changed while it was being read".to_owned())),
             _ => Ok(valid),
@@ -387,7 +395,8 @@ async fn walk_to(
     place: &Place,
     offset: i64,
 ) -> Result<(Option<u64>, Option<BatchHeader>), LogError> {
-    let (mut passed, mut next_offset) = (None, place.base_offset);
+    let mut passed = None;
+    let mut next_offset = place.base_offset;
     while let Some(header) = scan.header().await? {
         if header.base_offset < next_offset || !place.holds(&header) {
             return Err(out_of_order(scan, &header));
@@ -395,7 +404,9 @@ async fn walk_to(
         if header.last_offset() >= offset {
             return Ok((passed, Some(header)));
         }
-        (passed, next_offset) = (Some(scan.position), header.next_offset());
+
+        passed = Some(scan.position);
+        next_offset = header.next_offset();
         scan.skip(&header);
     }
     Ok((passed, None))
@@ -409,16 +420,19 @@ impl Segments {
     /// Finds the segment that holds `offset`. If that is a closed segment, the directory must have
     /// been listed.
     pub(super) fn place_of(&self, offset: i64) -> Place {
-        let (active, closed) = (&self.state().active, self.closed());
+        let active = &self.state().active;
+        let closed = self.closed();
         let after = closed.partition_point(|segment| segment.base_offset <= offset);
-        let (base_offset, end_offset, limit) = if offset >= active.base_offset || closed.is_empty()
-        {
+
+        let is_active = offset >= active.base_offset || closed.is_empty();
+        let (base_offset, end_offset, limit) = if is_active {
             (active.base_offset, self.state().end_offset, u64::from(active.log_bytes))
         } else {
             let nth = after.saturating_sub(1);
             let end = closed.get(nth + 1).map_or(active.base_offset, |next| next.base_offset);
             (closed[nth].base_offset, end, closed[nth].bytes)
         };
+
         let start = match self.hint(offset) {
             Some(hint) if hint.base_offset == base_offset => Start::Exact(hint.position),
             _ => self.start_without_hint(base_offset, offset),
@@ -428,13 +442,15 @@ impl Segments {
 
     /// In the active segment, checks the pending index entries before the index file.
     fn start_without_hint(&self, base_offset: i64, offset: i64) -> Start {
-        let (active, pending) = (&self.state().active, &self.pending().index);
+        let active = &self.state().active;
+        let pending = &self.pending().index;
         if offset <= base_offset {
             return Start::From(0);
         }
         if base_offset != active.base_offset {
             return Start::Index(None);
         }
+
         match offset_index::lookup(pending, offset - base_offset) {
             Some(position) => Start::From(u64::from(position)),
             None => Start::Index(Some(u64::from(active.index_bytes) - pending.len() as u64)),

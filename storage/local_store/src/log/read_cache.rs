@@ -104,9 +104,11 @@ impl ReadCache {
             self.inner.borrow_mut().evict_oldest();
             yield_if_slice_used().await;
         }
+
         let mut inner = self.inner.borrow_mut();
         if inner.buffers.is_empty() {
-            (inner.buffers, inner.remainder) = Default::default();
+            inner.buffers = VecDeque::new();
+            inner.remainder = None;
         }
     }
 
@@ -134,18 +136,22 @@ impl ReadCache {
         let is_in_slab = self.capacity.bytes() >= SLAB_CAPACITY_MIN
             && bytes <= SLAB_BYTES
             && self.bytes() + bytes > HEAP_BYTES_MAX;
+
         self.shrink_to(self.capacity.bytes().saturating_sub(bytes)).await;
         if is_in_slab && self.inner.borrow().remainder_bytes() < bytes {
             wait_for_slab().await;
         }
+
         let mut inner = self.inner.borrow_mut();
         let (buffer, used) = match is_in_slab {
             true => inner.cut(bytes),
             false => ((AlignedBuf::with_capacity(bytes), inner.live_bytes.count(bytes)), bytes),
         };
+
         let now = inner.allocated;
         inner.buffers.push_back((key, used));
         inner.allocated += used as u64;
+
         while inner.allocated - inner.evicted > self.capacity.bytes() as u64 {
             inner.evict_oldest();
         }
@@ -176,7 +182,9 @@ impl ReadCache {
         let mut inner = self.inner.borrow_mut();
         let load = inner.loads.remove(&key).expect("the load has begun");
         inner.loading_bytes -= load.bytes;
-        if let Some(chunk) = load.result.get_or_init(|| chunk.map(Rc::new))
+
+        let result = load.result.get_or_init(|| chunk.map(Rc::new));
+        if let Some(chunk) = result
             && chunk.allocated_at >= inner.evicted
         {
             inner.chunks.insert(key, Rc::clone(chunk));
@@ -192,16 +200,24 @@ impl Inner {
 
     /// A buffer in a slab, and the memory that it uses up, including a remainder that was too small.
     fn cut(&mut self, bytes: usize) -> (Buffer, usize) {
-        let (left, mut used) = (self.remainder_bytes(), bytes);
-        let (mut buffer, slab) =
-            self.remainder.take().filter(|_| left >= bytes).unwrap_or_else(|| {
+        let left = self.remainder_bytes();
+        if left < bytes {
+            self.remainder = None;
+        }
+
+        let mut used = bytes;
+        let (mut buffer, slab) = match self.remainder.take() {
+            Some(remainder) => remainder,
+            None => {
                 used += left;
                 if self.allocated - self.evicted >= 2 * SLAB_BYTES as u64 {
                     // A long read has its next slab mapped while the drive fills this one.
                     spawn(Class::Latency, wait_for_slab()).detach();
                 }
                 (AlignedBuf::in_slab(), self.live_bytes.count(SLAB_BYTES))
-            });
+            }
+        };
+
         self.remainder = buffer.split_remainder_after(bytes).map(|it| (it, Arc::clone(&slab)));
         ((buffer, slab), used)
     }

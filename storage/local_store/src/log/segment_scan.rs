@@ -41,7 +41,8 @@ impl SegmentScan {
 
     /// Supplies the bytes from the cursor on, which the caller has read.
     pub fn set_buffered(&mut self, bytes: Bytes) {
-        (self.window, self.window_start) = (bytes, self.position);
+        self.window = bytes;
+        self.window_start = self.position;
     }
 
     /// Moves the cursor, in either direction.
@@ -57,6 +58,7 @@ impl SegmentScan {
         if self.position >= self.limit {
             return Ok(None);
         }
+
         let bytes = self.peek(layout::BATCH_OVERHEAD).await?;
         let header =
             BatchHeader::parse_prefix(&bytes).map_err(|error| self.corrupt(error.to_string()))?;
@@ -76,10 +78,12 @@ impl SegmentScan {
         if position >= self.limit {
             return Ok(None);
         }
+
         let start = (position - self.window_start) as usize;
         if let Some(bytes) = self.window.get(start..start + layout::BATCH_OVERHEAD) {
             return Ok(BatchHeader::parse_prefix(bytes).ok());
         }
+
         let read = self.file.read_at(position, layout::BATCH_OVERHEAD).await;
         match read.map_err(LogError::read(&self.path, position)) {
             Ok(bytes) => Ok(BatchHeader::parse_prefix(&bytes).ok()),

@@ -84,11 +84,15 @@ pub async fn prepare(
         false => ctx.metadata(),
     };
     let denied = is_follower && ctx.cluster(Operation::ClusterAction).is_err();
-    let (mut parts, mut failed, mut is_redirected) =
-        (ByShard::default(), HashSet::default(), false);
+
+    let mut parts = ByShard::default();
+    let mut failed = HashSet::default();
+    let mut is_redirected = false;
     let mut results = Vec::with_capacity(partitions.due().len());
+
     let reader = Reader { rack: &fetcher.rack, listener: ctx.client_listener() };
     let selects = !reader.rack.is_empty();
+
     // A topic's partitions are mostly adjacent, and share one lookup and access check.
     let mut previous: Option<(&PartitionKey, Result<AuthorizedTopic<'_>, TopicError>)> = None;
     for (slot, (key, requested)) in partitions.selected().enumerate() {
@@ -98,21 +102,26 @@ pub async fn prepare(
             _ => find_topic(&view, fetcher.by_id, key),
         };
         previous = Some((key, topic));
+
         let located = topic.map_err(|error| error.code()).and_then(|topic| {
-            match selects && topic.returns_consumers(key.index) {
-                true => Err(ErrorCode::NotLeaderOrFollower),
-                false => Ok((topic, ctx.locate(&topic, key.index)?)),
+            if selects && topic.returns_consumers(key.index) {
+                return Err(ErrorCode::NotLeaderOrFollower);
             }
+            let partition = ctx.locate(&topic, key.index)?;
+            Ok((topic, partition))
         });
+
         let result = match located {
             // Replicas replicate through Raft, so a follower fetch never comes from a replica.
             Ok(_) if is_follower => Err(ErrorCode::NotLeaderOrFollower),
             Ok((topic, partition)) => {
+                let mut preferred = None;
+                if selects && let Some(node) = topic.preferred_replica(key.index, &reader) {
+                    preferred = Some(topic.broker_id(key.index, node, ctx.client_listener()));
+                }
+
                 let part = ReadPart {
-                    preferred: selects
-                        .then(|| topic.preferred_replica(key.index, &reader))
-                        .flatten()
-                        .map(|node| topic.broker_id(key.index, node, ctx.client_listener())),
+                    preferred,
                     slot: slot as u32,
                     partition: partition.id,
                     offset: Offset(requested.fetch_offset),
@@ -121,6 +130,8 @@ pub async fn prepare(
                     last_fetched_epoch: LeaderEpoch(requested.last_fetched_epoch),
                 };
                 parts.push(partition, part);
+
+                // A placeholder, which the result of the read replaces.
                 Err(ErrorCode::UnknownServerError)
             }
             Err(code) => {
@@ -129,9 +140,11 @@ pub async fn prepare(
                 Err(code)
             }
         };
+
         results.push(PartitionResponse { key: key.clone(), result });
         pace(slot).await;
     }
+
     Plan { parts, results, authorized_at: view.index(), failed, is_redirected }
 }
 
@@ -141,9 +154,11 @@ pub fn read_limits(ctx: &RequestContext, request: &FetchRequestView) -> ReadLimi
     let node_limits = &ctx.config().limits;
     let bytes_max = bytes_max.min(node_limits.fetch_bytes_max);
     let bytes_max = bytes_max.min(ctx.fetch_quota_bytes().unwrap_or(usize::MAX));
+
     // Capped because a disconnect goes unnoticed if the client has pipelined another request.
     let wait =
         Duration::from_millis(request.max_wait_ms.max(0) as u64).min(node_limits.idle_timeout);
+
     ReadLimits {
         bytes_max,
         bytes_min: (request.min_bytes.max(0) as usize).min(bytes_max),
@@ -178,7 +193,9 @@ pub fn withhold_revoked(view: &MetadataView<'_>, by_id: bool, results: &mut [Par
         if topic.iter().any(|response| response.result.is_ok())
             && let Err(error @ TopicError::Denied) = find_topic(view, by_id, &topic[0].key)
         {
-            topic.iter_mut().for_each(|response| response.result = Err(error.code()));
+            for response in topic.iter_mut() {
+                response.result = Err(error.code());
+            }
         }
     }
 }

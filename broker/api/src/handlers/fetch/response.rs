@@ -88,11 +88,14 @@ pub async fn write_response(
     mut results: Vec<PartitionResponse>,
 ) -> Reply {
     let session_id = update_session(ctx, context, read_committed, &mut results);
+
     let same_topic = |a: &PartitionResponse, b: &PartitionResponse| is_same_topic(&a.key, &b.key);
     let topics = results.chunk_by(same_topic).count();
-    let (version, correlation_id) = (ctx.version(), ctx.header.correlation_id);
+    let version = ctx.version();
+    let correlation_id = ctx.header.correlation_id;
     let bytes = results.iter().flat_map(|response| &response.result).map(|read| read.bytes).sum();
     let throttle_ms = ctx.charge(QuotaKind::ConsumerByteRate, bytes);
+
     let mut writer = FetchResponseWriter::new(
         version,
         correlation_id,
@@ -102,28 +105,38 @@ pub async fn write_response(
         topics,
     );
     let mut hints = LeaderHints::new(view);
-    let (mut rejections, mut written) = (Rejections::of(ctx), 0);
+    let mut rejections = Rejections::of(ctx);
+    let mut written = 0;
+
     for topic in results.chunk_by(same_topic) {
         let key = &topic[0].key;
         writer.topic(&key.topic_name, Uuid::from_bytes(key.topic_id.0), topic.len());
+
         let reads = topic.iter().flat_map(|response| &response.result);
         if reads.clone().any(|read| read.bytes > 0) {
             let count = |traffic: &TopicTraffic| {
-                reads.for_each(|read| traffic.count_batches_out(&read.records))
+                for read in reads {
+                    traffic.count_batches_out(&read.records);
+                }
             };
             view.count_fetched(&key.topic_name, key.topic_id, count);
         }
+
         for response in topic {
-            let leader = response.result.as_ref().err().and_then(|code| {
+            let mut leader = None;
+            if let Err(code) = &response.result {
                 let name = || ctx.partition_name(&key.topic_name, key.topic_id, response.key.index);
                 rejections.note(*code, || (name(), String::new()));
-                hints.hint(|| find_topic(view, by_id, key).ok(), response.key.index, *code)
-            });
+                leader =
+                    hints.hint(|| find_topic(view, by_id, key).ok(), response.key.index, *code);
+            }
             write_partition(&mut writer, response, read_committed, leader);
+
             written += 1;
             pace(written).await;
         }
     }
+
     ctx.metrics().fetch_bytes.add(bytes as u64);
     let segments = writer.finish(&hints.endpoints());
     ctx.throttled(Reply::segments(segments), throttle_ms)
@@ -153,8 +166,9 @@ fn update_session(
         FetchKind::Incremental { id } => {
             let mut slot = 0;
             results.retain(|response| {
+                let is_included = partitions.record_sent(slot, &sent(response, read_committed));
                 slot += 1;
-                partitions.record_sent(slot - 1, &sent(response, read_committed))
+                is_included
             });
             ctx.fetch_sessions().0.give_back(id, partitions);
             Ok(id)
@@ -162,10 +176,13 @@ fn update_session(
     };
     ctx.count_fetch_sessions();
 
-    session.unwrap_or_else(|partitions| {
-        ctx.keep_last_fetch(partitions);
-        0
-    })
+    match session {
+        Ok(id) => id,
+        Err(partitions) => {
+            ctx.keep_last_fetch(partitions);
+            0
+        }
+    }
 }
 
 fn write_partition(
@@ -183,6 +200,7 @@ fn write_partition(
             return;
         }
     };
+
     let was_read = !read.outcome.redirects();
     let preferred_read_replica = match read.outcome {
         ReadOutcome::Preferred(node) => node.0,
@@ -198,10 +216,17 @@ fn write_partition(
     let aborted: Vec<_> = aborted
         .map(|it| AbortedTransaction { producer_id: it.producer_id, first_offset: it.first_offset })
         .collect();
-    let off = i64::from(Mutant::HighWatermarkTooHigh.is_on())
-        - i64::from(Mutant::HighWatermarkTooLow.is_on() && read.high_watermark.0 > 0);
+
+    let mut high_watermark = read.high_watermark.0;
+    if Mutant::HighWatermarkTooHigh.is_on() {
+        high_watermark += 1;
+    }
+    if Mutant::HighWatermarkTooLow.is_on() && read.high_watermark.0 > 0 {
+        high_watermark -= 1;
+    }
+
     let data = PartitionData {
-        high_watermark: read.high_watermark.0 + off,
+        high_watermark,
         last_stable_offset: read.last_stable_offset.0,
         log_start_offset: read.log_start_offset.0,
         // Null if nothing was read, as in Kafka.
@@ -228,10 +253,13 @@ pub fn over_quota(ctx: &RequestContext, context: FetchContext) -> Reply {
         }
         FetchKind::Opening { .. } | FetchKind::Sessionless => 0,
     };
+
     // Clients accept an empty response only with a throttle time.
     let throttle_ms = ctx.charge(QuotaKind::ConsumerByteRate, 0).max(1);
-    let (version, correlation_id, error) =
-        (ctx.version(), ctx.header.correlation_id, ErrorCode::None);
+
+    let version = ctx.version();
+    let correlation_id = ctx.header.correlation_id;
+    let error = ErrorCode::None;
     let writer =
         FetchResponseWriter::new(version, correlation_id, throttle_ms, error, session_id, 0);
     ctx.throttled(Reply::segments(writer.finish(&[])), throttle_ms)
@@ -240,7 +268,8 @@ pub fn over_quota(ctx: &RequestContext, context: FetchContext) -> Reply {
 /// The response for a fetch session error.
 pub fn session_error(ctx: &RequestContext, code: ErrorCode) -> Reply {
     Rejections::of(ctx).note(code, Default::default);
-    let (version, correlation_id) = (ctx.version(), ctx.header.correlation_id);
+    let version = ctx.version();
+    let correlation_id = ctx.header.correlation_id;
     let writer = FetchResponseWriter::new(version, correlation_id, 0, code, 0, 0);
     Reply::segments(writer.finish(&[]))
 }
@@ -249,9 +278,11 @@ pub fn session_error(ctx: &RequestContext, code: ErrorCode) -> Reply {
 /// too.
 pub fn reject_request(ctx: &RequestContext, request: &FetchRequestView, code: ErrorCode) -> Reply {
     Rejections::of(ctx).note(code, || (String::new(), "invalid isolation level".to_owned()));
-    let (version, correlation_id) = (ctx.version(), ctx.header.correlation_id);
+    let version = ctx.version();
+    let correlation_id = ctx.header.correlation_id;
     let topics = if version < 13 { request.topic_count() } else { 0 };
     let session = request.session_id;
+
     let mut writer = FetchResponseWriter::new(version, correlation_id, 0, code, session, topics);
     for topic in request.topics().take(topics) {
         writer.topic(topic.name, topic.topic_id, topic.partition_count());
