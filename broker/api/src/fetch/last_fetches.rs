@@ -64,6 +64,7 @@ impl LastFetches {
         if self.used > room {
             self.drop_where(|_, used| used > room);
         }
+        assert!(self.used <= room, "last fetches of size {} exceed the room of {room}", self.used);
     }
 
     /// Drops the last fetches of connections that have stopped fetching.

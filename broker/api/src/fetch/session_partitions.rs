@@ -195,6 +195,11 @@ impl SessionPartitions {
         self.due.sort_by_key(|at| all[*at as usize].rank);
         self.due.dedup();
         self.due.shrink_to(4 * all.len());
+        debug_assert_eq!(
+            self.due.len(),
+            all.values().filter(|cached| !cached.is_idle()).count(),
+            "the due partitions must be those that are not idle"
+        );
 
         let served = std::mem::take(&mut self.served);
         if served > 0 {

@@ -43,6 +43,7 @@ impl PrefetchWindow {
 
             self.parts.push_back(bytes);
             self.bytes += bytes;
+            debug_assert!(self.bytes <= room, "loads of {} bytes exceed {room}", self.bytes);
             yield_if_slice_used().await;
         }
     }

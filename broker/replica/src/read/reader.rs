@@ -210,6 +210,7 @@ impl PartitionReader {
                 ReadStart::OutOfRange => return Err(ReadError::OutOfRange),
                 ReadStart::AtEnd => return Ok(read),
                 ReadStart::Cache(bytes) => {
+                    debug_assert!(first || bytes <= bytes_max, "{bytes} bytes exceed {bytes_max}");
                     self.shard.metrics.tail_cache_hits.add(1);
                     read.bytes = bytes;
                     let has_more = end_offset(&read.records).is_none_or(|end| end < limit);

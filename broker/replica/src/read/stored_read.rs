@@ -99,6 +99,13 @@ impl StoredRead {
 
     /// The record bytes of the response.
     pub fn finish(mut self) -> Vec<Bytes> {
+        debug_assert!(
+            self.request.min_one_batch || self.bytes <= self.request.bytes_max,
+            "{} bytes of records exceed the limit of {}",
+            self.bytes,
+            self.request.bytes_max
+        );
+
         if self.bytes == 0 && !self.has_more() {
             let last = self.last_empty.take().filter(|batch| self.fits(batch.len()));
             self.records.extend(last);
