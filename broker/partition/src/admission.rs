@@ -68,8 +68,10 @@ pub(super) fn check(
     source: BatchSource,
     leader_epoch: i32,
 ) -> Result<SequenceCheck, SequenceError> {
-    let (producer_id, epoch) = (batch.producer_id, batch.producer_epoch);
+    let producer_id = batch.producer_id;
+    let epoch = batch.producer_epoch;
     let producer = producers.get(producer_id);
+
     let checked = match (source, producer) {
         (_, None) => Ok(SequenceCheck::Append),
         (BatchSource::Marker { coordinator_epoch, bumps_epoch }, Some(producer)) => producer
@@ -80,17 +82,20 @@ pub(super) fn check(
         }
         (_, Some(producer)) => producer.check_sequence(batch),
     };
+
+    // A missing verification is reported in preference to a sequence that is out of order.
     if !matches!(checked, Ok(SequenceCheck::Append) | Err(SequenceError::OutOfOrder { .. })) {
         return checked;
     }
+
     if !batch.is_transactional() {
-        return match checked? {
-            _ if producer.and_then(Producer::open_transaction).is_some() => {
-                Err(SequenceError::TransactionOpen)
-            }
-            checked => Ok(checked),
-        };
+        let checked = checked?;
+        if producer.and_then(Producer::open_transaction).is_some() {
+            return Err(SequenceError::TransactionOpen);
+        }
+        return Ok(checked);
     }
+
     match source {
         BatchSource::Coordinator | BatchSource::Marker { .. } => checked,
         _ if is_ongoing(producer, epoch) => checked,
@@ -98,10 +103,12 @@ pub(super) fn check(
             if guard.is_valid(producers, producer_id, leader_epoch) =>
         {
             let found = batch.base_sequence;
-            match bumps_epoch && found != 0 && producer.is_none_or(|it| it.batches.is_empty()) {
-                true => Err(SequenceError::OutOfOrder { producer_id, expected: 0, found }),
-                false => checked,
+            let skips_first_sequence =
+                bumps_epoch && found != 0 && producer.is_none_or(|it| it.batches.is_empty());
+            if skips_first_sequence {
+                return Err(SequenceError::OutOfOrder { producer_id, expected: 0, found });
             }
+            checked
         }
         BatchSource::Client | BatchSource::VerifiedClient { .. } => Err(SequenceError::NotVerified),
     }
@@ -119,10 +126,17 @@ impl PartitionState {
         epoch: i16,
     ) -> Result<Option<TxnGuard>, SequenceError> {
         let producer = self.producers().get(producer_id);
-        producer.map_or(Ok(()), |producer| producer.check_epoch(producer_id, epoch))?;
-        let (leader_epoch, log_end_offset) = (self.leader_epoch(), self.log_end_offset());
-        let omitted_markers = self.producers().omitted_markers();
-        let guard = TxnGuard { leader_epoch, log_end_offset, omitted_markers };
-        Ok((!is_ongoing(producer, epoch)).then_some(guard))
+        if let Some(producer) = producer {
+            producer.check_epoch(producer_id, epoch)?;
+        }
+        if is_ongoing(producer, epoch) {
+            return Ok(None);
+        }
+
+        Ok(Some(TxnGuard {
+            leader_epoch: self.leader_epoch(),
+            log_end_offset: self.log_end_offset(),
+            omitted_markers: self.producers().omitted_markers(),
+        }))
     }
 }

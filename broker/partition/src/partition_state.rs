@@ -180,10 +180,12 @@ impl PartitionState {
             }
             return Ok(AppendOutcome::Duplicate(original));
         }
+
         let batch = BatchHeader { base_offset: self.log_end_offset, ..*batch };
         self.remember(&batch, source, now_ms);
         self.log_end_offset = batch.next_offset();
         self.assert_offsets_in_order();
+
         Ok(AppendOutcome::Appended {
             base_offset: batch.base_offset,
             last_offset: batch.last_offset(),
@@ -213,14 +215,16 @@ impl PartitionState {
     /// is already in the segments (a replay after a restart).
     pub fn commit(&mut self, batch: &BatchHeader, bytes: Bytes, now_ms: i64) -> bool {
         let is_new = self.advance(batch, &bytes, now_ms);
-        if is_new {
-            let (base_offset, last_offset) = (batch.base_offset, batch.last_offset());
-            self.tail.push(TailBatch { base_offset, last_offset, bytes });
-            if batch.records_count == 0 {
-                self.tail.mark_empty_until(last_offset + 1);
-            }
+        if !is_new {
+            return false;
         }
-        is_new
+
+        let last_offset = batch.last_offset();
+        self.tail.push(TailBatch { base_offset: batch.base_offset, last_offset, bytes });
+        if batch.records_count == 0 {
+            self.tail.mark_empty_until(last_offset + 1);
+        }
+        true
     }
 
     /// Applies committed batches up to `end` that are already in the segments, and makes them
@@ -248,43 +252,50 @@ impl PartitionState {
     }
 
     fn advance(&mut self, batch: &BatchHeader, bytes: &[u8], now_ms: i64) -> bool {
-        let (base_offset, last_offset) = (batch.base_offset, batch.last_offset());
+        let last_offset = batch.last_offset();
         if last_offset < self.high_watermark {
             return false;
         }
+
         // An empty batch covers offsets that compaction removed. Some of those may have arrived as
         // Raft entries in the meantime.
         let base_offset = match batch.records_count {
-            0 => base_offset.max(self.high_watermark),
-            _ => base_offset,
+            0 => batch.base_offset.max(self.high_watermark),
+            _ => batch.base_offset,
         };
         assert_eq!(
             base_offset, self.high_watermark,
             "{:?}: committed batch at {base_offset} does not follow the high watermark",
             self.id
         );
+
+        // A batch that this replica proposed as leader is in the log already.
         if last_offset >= self.log_end_offset {
             self.extend(batch, bytes, now_ms);
         }
+
         self.transactions.apply(batch, bytes);
         self.epochs.assign(batch.partition_leader_epoch, base_offset);
         self.high_watermark = last_offset + 1;
         if batch.records_count > 0 {
             self.last_batch = Some((self.high_watermark, batch.crc));
         }
+
         self.assert_offsets_in_order();
         true
     }
 
     /// Moves the log end offset past a batch that has its offsets, without checking its producer.
     pub fn extend(&mut self, batch: &BatchHeader, bytes: &[u8], now_ms: i64) {
-        let source = match batch.is_control().then(|| EndTxnMarker::of(bytes)).flatten() {
+        let marker = if batch.is_control() { EndTxnMarker::of(bytes) } else { None };
+        let source = match marker {
             // Guards exist only on a leader, so `bumps_epoch` has no effect here.
             Some(EndTxnMarker { coordinator_epoch, .. }) => {
                 BatchSource::Marker { coordinator_epoch, bumps_epoch: true }
             }
             None => BatchSource::Client,
         };
+
         self.remember(batch, source, now_ms);
         self.log_end_offset = batch.next_offset();
         self.assert_offsets_in_order();

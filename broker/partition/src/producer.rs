@@ -159,16 +159,21 @@ impl Producer {
     }
 
     pub fn check_epoch(&self, producer_id: i64, epoch: i16) -> Result<(), SequenceError> {
-        match epoch < self.epoch && !Mutant::OldProducerEpochTaken.is_on() {
-            true => Err(SequenceError::StaleEpoch { producer_id, known: self.epoch, found: epoch }),
-            false => Ok(()),
+        if epoch >= self.epoch {
+            return Ok(());
         }
+        if Mutant::OldProducerEpochTaken.is_on() {
+            return Ok(());
+        }
+        Err(SequenceError::StaleEpoch { producer_id, known: self.epoch, found: epoch })
     }
 
     /// Checks the epoch and sequence of a client's batch.
     pub fn check_sequence(&self, batch: &BatchHeader) -> Result<SequenceCheck, SequenceError> {
-        let (producer_id, found) = (batch.producer_id, batch.base_sequence);
+        let producer_id = batch.producer_id;
+        let found = batch.base_sequence;
         self.check_epoch(producer_id, batch.producer_epoch)?;
+
         let is_first = batch.producer_epoch > self.epoch
             || self.txn.as_ref().is_some_and(|txn| txn.is_epoch_unused);
         let same = |it: &&BatchSequence| {
@@ -182,10 +187,11 @@ impl Producer {
             },
             None => found,
         };
-        match expected == found {
-            true => Ok(SequenceCheck::Append),
-            false => Err(SequenceError::OutOfOrder { producer_id, expected, found }),
+
+        if expected != found {
+            return Err(SequenceError::OutOfOrder { producer_id, expected, found });
         }
+        Ok(SequenceCheck::Append)
     }
 
     /// Checks a marker. With `bumps_epoch` it ends the transaction of an earlier epoch, so one with
@@ -196,13 +202,16 @@ impl Producer {
         coordinator_epoch: i32,
         bumps_epoch: bool,
     ) -> Result<(), SequenceError> {
-        let (producer_id, found) = (batch.producer_id, batch.producer_epoch);
+        let producer_id = batch.producer_id;
+        let found = batch.producer_epoch;
         self.check_epoch(producer_id, found)?;
+
         // The largest epoch cannot be bumped; its producer id is retired.
         let is_late = bumps_epoch && found == self.epoch && found < i16::MAX;
         if is_late && self.open_transaction().is_some() {
             return Err(SequenceError::StaleEpoch { producer_id, known: self.epoch, found });
         }
+
         match self.txn.as_ref().map(|txn| txn.coordinator_epoch) {
             Some(known) if known > coordinator_epoch => {
                 Err(SequenceError::StaleCoordinator { known, found: coordinator_epoch })
@@ -214,16 +223,23 @@ impl Producer {
     /// Records a data batch. `committed_end` is the partition's first uncommitted offset.
     pub fn append(&mut self, batch: &BatchHeader, committed_end: i64, now_ms: i64) {
         self.enter_epoch(batch.producer_epoch, now_ms);
+
         if batch.is_transactional() && batch.records_count > 0 {
             let opened = OpenTransaction { first_offset: batch.base_offset, since_ms: now_ms };
-            self.txn.get_or_insert_default().open.get_or_insert(opened);
+            let txn = self.txn.get_or_insert_default();
+            txn.open.get_or_insert(opened);
         }
         if let Some(txn) = &mut self.txn {
-            (txn.marker_timestamp, txn.is_epoch_unused) = (None, false);
+            txn.marker_timestamp = None;
+            txn.is_epoch_unused = false;
         }
-        if self.batches.back().is_some_and(|last| last.last_offset >= batch.base_offset) {
+
+        let is_known =
+            self.batches.back().is_some_and(|last| last.last_offset >= batch.base_offset);
+        if is_known {
             return;
         }
+
         self.batches.push_back(BatchSequence {
             first_sequence: batch.base_sequence,
             last_sequence: batch.last_sequence(),
@@ -231,12 +247,17 @@ impl Producer {
             last_offset: batch.last_offset(),
             timestamp: batch.max_timestamp,
         });
-        while self.batches.len() > BATCHES_MAX
-            && self.batches[BATCHES_MAX - 1].last_offset < committed_end
-            || self.batches.len() > 4 * BATCHES_MAX
-        {
+        while self.has_excess_batches(committed_end) {
             self.batches.pop_front();
         }
+    }
+
+    /// Whether the oldest batch must be dropped.
+    fn has_excess_batches(&self, committed_end: i64) -> bool {
+        let count = self.batches.len();
+        let has_enough_committed =
+            count > BATCHES_MAX && self.batches[BATCHES_MAX - 1].last_offset < committed_end;
+        has_enough_committed || count > 4 * BATCHES_MAX
     }
 
     /// Records a marker.
@@ -253,7 +274,9 @@ impl Producer {
     /// Returns whether the epoch changed.
     fn enter_epoch(&mut self, epoch: i16, now_ms: i64) -> bool {
         self.seen_ms = now_ms;
-        let has_changed = std::mem::replace(&mut self.epoch, epoch) != epoch;
+
+        let has_changed = self.epoch != epoch;
+        self.epoch = epoch;
         if has_changed {
             self.batches.clear();
         }

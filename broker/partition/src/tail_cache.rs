@@ -65,6 +65,7 @@ impl TailCache {
                 last.last_offset
             );
         }
+
         self.bytes += cached_bytes(batch.bytes.len());
         self.batches.push_back(batch);
     }
@@ -129,14 +130,20 @@ impl TailCache {
         if self.start()? > offset {
             return None;
         }
+
         let mut total = 0;
-        for b in self.batches.range(self.position(offset)..) {
-            let forced = at_least_one && total == 0;
-            if b.last_offset >= limit || (total + b.bytes.len() > bytes_max && !forced) {
+        for batch in self.batches.range(self.position(offset)..) {
+            if batch.last_offset >= limit {
                 break;
             }
-            total += b.bytes.len();
-            out.push(b.bytes.clone());
+
+            let is_forced = at_least_one && total == 0;
+            if total + batch.bytes.len() > bytes_max && !is_forced {
+                break;
+            }
+
+            total += batch.bytes.len();
+            out.push(batch.bytes.clone());
         }
         Some(total)
     }

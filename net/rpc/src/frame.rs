@@ -99,6 +99,7 @@ impl OutFrame {
         let length = body_bytes(&pieces);
         let computed = || pieces.iter().fold(0, |sum, piece| crc32c::crc32c_append(sum, piece));
         let sum = sum.unwrap_or_else(computed);
+
         let mut header = BytesMut::with_capacity(HEADER_BYTES);
         header.put_u32_le(u32::try_from(length).expect("bounded by the caller"));
         header.put_u8(kind as u8);
@@ -108,11 +109,12 @@ impl OutFrame {
         header.put_u32_le(sum);
         let header_sum = crc32c::crc32c(&header);
         header.put_u32_le(header_sum);
+
         pieces.insert(0, header.freeze());
         OutFrame {
             pieces,
             bytes: HEADER_BYTES + length,
-            call: Some(call).filter(|_| kind == FrameKind::Call),
+            call: if kind == FrameKind::Call { Some(call) } else { None },
         }
     }
 }
@@ -133,11 +135,16 @@ struct Header {
 impl Header {
     fn decode(mut bytes: &[u8], body_bytes_max: usize) -> Result<Header, FrameError> {
         let sum = crc32c::crc32c(&bytes[..HEADER_BYTES - 4]);
+
         let length = bytes.get_u32_le() as usize;
         let kind = bytes.get_u8();
         let _reserved = bytes.get_u8();
-        let (method, call, body_sum) = (bytes.get_u16_le(), bytes.get_u64_le(), bytes.get_u32_le());
-        if bytes.get_u32_le() != sum {
+        let method = bytes.get_u16_le();
+        let call = bytes.get_u64_le();
+        let body_sum = bytes.get_u32_le();
+        let header_sum = bytes.get_u32_le();
+
+        if header_sum != sum {
             return Err(FrameError::HeaderChecksum);
         }
         if length > body_bytes_max {
@@ -171,10 +178,12 @@ impl FrameReader {
             let header = self.buffer.split_to(HEADER_BYTES);
             self.header = Some(Header::decode(&header, self.body_bytes_max)?);
         }
+
         let have = self.large.as_ref().map_or(self.buffer.len(), Vec::len);
         let Some(header) = self.header.take_if(|header| header.length <= have) else {
             return Ok(None);
         };
+
         let body = match self.large.take() {
             Some(large) => buffer_pool::freeze(large),
             None => self.buffer.split_to(header.length).freeze(),
@@ -182,6 +191,7 @@ impl FrameReader {
         if crc32c::crc32c(&body) != header.body_sum {
             return Err(FrameError::BodyChecksum);
         }
+
         let Header { kind, method, call, body_sum: sum, .. } = header;
         Ok(Some(Frame { kind, method, call, body, sum }))
     }
@@ -192,6 +202,7 @@ impl FrameReader {
         if self.large.is_some() {
             return;
         }
+
         if let Some(Header { length, .. }) = self.header
             && POOLED_BODY_BYTES.contains(&length)
         {
@@ -201,6 +212,7 @@ impl FrameReader {
             self.large = Some(large);
             return;
         }
+
         let have = self.buffer.len();
         let missing = match &self.header {
             Some(header) => header.length.saturating_sub(have),
@@ -237,6 +249,7 @@ impl FrameReader {
             if let Some(frame) = self.split()? {
                 return Ok(frame);
             }
+
             let read = timeout(read_timeout, self.read(stream)).await;
             match read.map_err(|_| CloseReason::Silent)?? {
                 0 if self.buffer.is_empty() && self.header.is_none() => {

@@ -174,6 +174,7 @@ async fn serve(
     if let Err(rejection) = verdict {
         return CloseReason::Rejected(rejection);
     }
+
     let last_heard = shared.record_handshake(&hello.identity);
     let options = &shared.options;
     let responses = Rc::new(Outbox::new(options.response_queue_bytes_max));
@@ -184,6 +185,7 @@ async fn serve(
         responses: Rc::clone(&responses),
         running: Rc::default(),
     };
+
     let mut reader = FrameReader::new(leftover, options.frame_bytes_max);
     let reading = async {
         loop {
@@ -191,12 +193,14 @@ async fn serve(
             if let Err(ended) = read.and_then(|frame| calls.take(frame)) {
                 return ended;
             }
+
             if let Some(room) = shared.handler.room() {
                 room.await;
             }
             yield_if_needed().await;
         }
     };
+
     or(reading, write_frames(&responses, &stream, options.heartbeat_interval, |_| true)).await
 }
 
@@ -233,10 +237,14 @@ impl Calls {
             respond(&self.responses, self.response_bytes_max, frame.call, Err(busy));
             return Ok(());
         }
+
         self.running.set(self.running.get() + 1);
         let work = self.shared.handler.call(self.from, frame.method, frame.body);
-        let (responses, running) = (Rc::clone(&self.responses), Rc::clone(&self.running));
-        let (call, bytes_max) = (frame.call, self.response_bytes_max);
+
+        let responses = Rc::clone(&self.responses);
+        let running = Rc::clone(&self.running);
+        let call = frame.call;
+        let bytes_max = self.response_bytes_max;
         let task = spawn(Class::Latency, async move {
             let result = work.await;
             running.set(running.get() - 1);
@@ -264,10 +272,12 @@ fn respond(
         }
         Ok(body)
     });
-    responses.push(match result {
+
+    let frame = match result {
         Ok(body) => OutFrame::new(FrameKind::Response, 0, call, body),
         Err(failure) => OutFrame::new(FrameKind::Failure, 0, call, vec![write_failure(&failure)]),
-    });
+    };
+    responses.push(frame);
 }
 
 /// Encodes the body of a failure frame.

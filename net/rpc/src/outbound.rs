@@ -70,6 +70,7 @@ impl Outbound {
             self.dropped.set(self.dropped.get() + 1);
             return checked;
         }
+
         self.used.set(Instant::now());
         self.outbox.push(OutFrame::new(FrameKind::Message, kind, 0, body));
         Ok(())
@@ -83,10 +84,12 @@ impl Outbound {
         bytes: usize,
     ) -> Result<(u64, oneshot::Receiver<Response>), SendError> {
         self.check_room(bytes)?;
+
         let call = self.last_call.get() + 1;
         self.last_call.set(call);
         let (sender, receiver) = oneshot::channel();
         self.calls.borrow_mut().insert(call, sender);
+
         self.used.set(Instant::now());
         self.outbox.push(OutFrame::new(FrameKind::Call, method, call, body));
         Ok((call, receiver))
@@ -102,8 +105,10 @@ impl Outbound {
         if bytes > theirs {
             return Err(SendError::TooLarge { bytes, bytes_max: theirs });
         }
+
         if !self.outbox.has_room(bytes) {
-            let (node, queued_bytes) = (self.peer.node, self.outbox.bytes());
+            let node = self.peer.node;
+            let queued_bytes = self.outbox.bytes();
             return Err(SendError::Full { node, queued_bytes });
         }
         Ok(())
@@ -184,6 +189,7 @@ impl Outbound {
         self.resume_at.set(None);
         let last_heard = shared.record_handshake(&reply.identity);
         shared.handler.connected(self.peer);
+
         let options = &shared.options;
         let mut reader = FrameReader::new(leftover, options.frame_bytes_max);
         let wanted = |call| self.calls.borrow().contains_key(&call);
@@ -191,11 +197,13 @@ impl Outbound {
         let reading = async {
             loop {
                 let read = reader.next(&stream, options.read_timeout, &last_heard).await;
-                if let Err(ended) = read.and_then(|frame| Ok(self.handle_response(frame)?)) {
+                let handled = read.and_then(|frame| Ok(self.handle_response(frame)?));
+                if let Err(ended) = handled {
                     return ended;
                 }
             }
         };
+
         or(or(writing, reading), self.unused_for(options.idle_max)).await
     }
 
@@ -223,6 +231,7 @@ impl Outbound {
         if frame.call == 0 || frame.call > self.last_call.get() {
             return Err(FrameError::UnknownCall(frame.call));
         }
+
         let waiting = self.calls.borrow_mut().remove(&frame.call);
         if let Some(waiting) = waiting {
             let _ = waiting.send(response);
@@ -289,6 +298,7 @@ pub(crate) async fn write_frames(
             }
             pieces.extend(OutFrame::new(FrameKind::Heartbeat, 0, 0, Vec::new()).pieces);
         }
+
         if let Err(error) = stream.write_all(&mut pieces).await {
             return error.into();
         }

@@ -65,6 +65,7 @@ impl Outbox {
                 self.bytes.set(self.bytes.get() - frame.bytes);
                 continue;
             }
+
             taken += frame.bytes;
             out.extend(frame.pieces);
         }

@@ -44,6 +44,7 @@ impl<W: FrameLog> RaftShard<W> {
         let mut staging = pin!(self.run_staging_loop());
         let mut prompt_notices = pin!(self.run_prompt_notice_loop());
         let mut delayed_notices = pin!(self.run_delayed_notice_loop());
+
         let result = poll_fn(|context| {
             let committed = commit.as_mut().poll(context);
             if committed.is_pending() {
@@ -54,6 +55,7 @@ impl<W: FrameLog> RaftShard<W> {
             committed
         })
         .await;
+
         if let Err(error) = &result {
             self.state.borrow_mut().fail(error.clone());
         }
@@ -78,30 +80,38 @@ impl<W: FrameLog> RaftShard<W> {
                 self.work.notified().await;
                 continue;
             }
+
             let accepted = self.has_accepted();
             if accepted {
                 self.dispatch(apply, transport);
             }
+
             let is_deferred = self.may_defer();
             if is_deferred {
                 self.defer_write(apply, transport).await?;
             }
+
             if accepted || is_deferred {
                 // Let memory-durability responses go out before the write takes the CPU.
                 yield_once().await;
                 self.close_windows()?;
             }
+
             self.state.borrow_mut().writing = true;
             let alone = !accepted && !is_deferred && !self.has_output();
             let mut write = pin!(async {
-                match alone {
-                    true => self.wal.write_queued_alone().await,
-                    false => self.wal.write_queued().await,
+                if alone {
+                    self.wal.write_queued_alone().await
+                } else {
+                    self.wal.write_queued().await
                 }
             });
+
+            // The first poll starts the write, so that the disk works during the dispatch.
             let mut done = poll_once(write.as_mut()).await;
             self.check_failure()?;
             self.dispatch(apply, transport);
+
             let durable_end = loop {
                 if let Some(result) = done {
                     break result?;
@@ -113,10 +123,12 @@ impl<W: FrameLog> RaftShard<W> {
                 }
             };
             self.check_failure()?;
+
             let mut state = self.state.borrow_mut();
             state.writing = false;
             state.written(durable_end, &*self.wal)?;
             drop(state);
+
             self.progress.notify_waiters();
             self.closed.notify_waiters();
         }
@@ -125,7 +137,8 @@ impl<W: FrameLog> RaftShard<W> {
     /// Whether nothing is known to wait for any queued frame.
     fn may_defer(&self) -> bool {
         let out = &self.state.borrow().out;
-        out.deferrable.len() + out.unaccepted_frames() == out.queued_frames
+        let unawaited_frames = out.deferrable.len() + out.unaccepted_frames();
+        unawaited_frames == out.queued_frames
             && out.queued_bytes < DEFERRED_BYTES_MAX
             && !self.stopping.get()
     }
@@ -145,6 +158,7 @@ impl<W: FrameLog> RaftShard<W> {
             }
             Ok(())
         };
+
         timeout(DEFERRAL_MAX, accept).await.unwrap_or(Ok(()))
     }
 
@@ -185,10 +199,12 @@ impl<W: FrameLog> RaftShard<W> {
     /// Sends messages and delivers events to the broker, without holding a borrow of the state.
     fn dispatch(&self, apply: &mut impl Apply, transport: &mut impl Transport) {
         self.stage();
-        let (mut events, mut messages) = {
-            let mut state = self.state.borrow_mut();
-            (mem::take(&mut state.out.events), mem::take(&mut state.out.messages))
-        };
+
+        let mut state = self.state.borrow_mut();
+        let mut events = mem::take(&mut state.out.events);
+        let mut messages = mem::take(&mut state.out.messages);
+        drop(state);
+
         if !messages.is_empty() {
             for (raft_group, message) in messages.drain(..) {
                 #[cfg(simulation)]
@@ -197,17 +213,20 @@ impl<W: FrameLog> RaftShard<W> {
             }
             transport.flush();
         }
+
         let mut has_progress = false;
         for event in events.drain(..) {
             if let Event::Leadership(_) = &event {
                 self.state.borrow_mut().note_delivery(&event);
                 has_progress = true;
             }
+
             match event {
                 Event::Committed(committed) => apply.apply(committed),
                 Event::Accepted(accepted) => {
                     let position = accepted.position;
-                    if apply.accepted(accepted) == CommitNeed::Deferrable {
+                    let need = apply.accepted(accepted);
+                    if need == CommitNeed::Deferrable {
                         self.state.borrow_mut().note_deferrable(position);
                     }
                 }
@@ -219,6 +238,8 @@ impl<W: FrameLog> RaftShard<W> {
                 Event::Offered(offer) => apply.snapshot_offered(offer),
             }
         }
+
+        // Reuse the vectors' memory, unless a callback has queued new output.
         let mut state = self.state.borrow_mut();
         if state.out.events.is_empty() {
             state.out.events = events;
@@ -227,6 +248,7 @@ impl<W: FrameLog> RaftShard<W> {
             state.out.messages = messages;
         }
         drop(state);
+
         if has_progress {
             self.progress.notify_waiters();
         }
@@ -237,9 +259,11 @@ impl<W: FrameLog> RaftShard<W> {
 pub(crate) async fn yield_once() {
     let mut yielded = false;
     poll_fn(|context| {
-        if mem::replace(&mut yielded, true) {
+        if yielded {
             return Poll::Ready(());
         }
+
+        yielded = true;
         context.waker().wake_by_ref();
         Poll::Pending
     })

@@ -79,8 +79,10 @@ impl Group {
             if !followers.contains_key(&response.from) {
                 followers.retain(|id, _| self.raft.prs().get(*id).is_some());
             }
+
             let follower = followers.entry(response.from).or_default();
             follower.is_unread = response.context == UNREAD;
+
             // Another follower's response may have committed the entry that a new reader waits for.
             if !follower.is_unread && follower.withheld.is_some() {
                 out.notices.prompt.push(self.id);
@@ -102,15 +104,20 @@ impl Group {
             && before < log.committed
             && (before + 1..=log.committed).all(is_small);
         let is_unread = out.notices.allows_delay && self.notices.reader_ticks_left == 0;
+
         messages.retain_mut(|message| {
             let kind = message.get_msg_type();
             if kind == MessageType::MsgAppendResponse && is_unread && message.context.is_empty() {
                 message.context = Bytes::from_static(UNREAD);
             }
-            let follower = self.notices.followers.get_mut(&message.to);
-            let Some(follower) = follower.filter(|_| kind == MessageType::MsgAppend) else {
+
+            if kind != MessageType::MsgAppend {
+                return true;
+            }
+            let Some(follower) = self.notices.followers.get_mut(&message.to) else {
                 return true;
             };
+
             // In any other state, an empty append is a probe.
             let is_replicating = || {
                 self.raft
@@ -118,14 +125,19 @@ impl Group {
                     .get(message.to)
                     .is_some_and(|it| it.state == ProgressState::Replicate)
             };
-            if !(may_wait && message.entries.is_empty() && is_replicating()) {
-                (follower.withheld, follower.is_overdue) = (None, false);
+            let is_withheld = may_wait && message.entries.is_empty() && is_replicating();
+            if !is_withheld {
+                // This append carries the commit index, so an earlier notice is obsolete.
+                follower.withheld = None;
+                follower.is_overdue = false;
                 return true;
             }
+
             follower.withheld = Some(mem::take(message));
-            match follower.is_unread {
-                true => out.notices.has_delayed = true,
-                false => out.notices.prompt.push(self.id),
+            if follower.is_unread {
+                out.notices.has_delayed = true;
+            } else {
+                out.notices.prompt.push(self.id);
             }
             false
         });
@@ -164,6 +176,7 @@ impl<W: FrameLog> RaftShard<W> {
         loop {
             self.until_notices(|due| !due.prompt.is_empty()).await;
             yield_once().await;
+
             let mut state = self.state.borrow_mut();
             while let Some(id) = state.out.notices.prompt.pop() {
                 if let Some((group, out, _)) = state.group_mut(id) {
@@ -180,11 +193,13 @@ impl<W: FrameLog> RaftShard<W> {
         loop {
             self.until_notices(|due| due.has_delayed).await;
             sleep(delay).await;
+
             let state = &mut *self.state.borrow_mut();
             state.out.notices.has_delayed = false;
             for group in state.groups.values_mut().filter(|group| group.removed.is_none()) {
                 group.release_notices(&mut state.out, |it| mem::replace(&mut it.is_overdue, true));
             }
+
             if !state.out.messages.is_empty() {
                 self.work.notify_one();
             }

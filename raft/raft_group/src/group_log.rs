@@ -77,14 +77,15 @@ pub(crate) const CHECKSUM_FROM_BYTES: usize = if cfg!(simulation) { 300 } else {
 /// Builds a `raft` entry with term and index unset. Its context holds the kind, followed by the
 /// checksum if the payload is large and the checksum is known.
 pub(crate) fn raft_entry(kind: EntryKind, payload: Bytes, checksum: Option<u32>) -> eraftpb::Entry {
-    let context = match checksum.filter(|_| payload.len() >= CHECKSUM_FROM_BYTES) {
-        Some(checksum) => {
+    let context = match checksum {
+        Some(checksum) if payload.len() >= CHECKSUM_FROM_BYTES => {
             let mut context = [kind as u8; 5];
             context[1..].copy_from_slice(&checksum.to_le_bytes());
             Bytes::copy_from_slice(&context)
         }
-        None => Bytes::from_static(kind.as_static()),
+        _ => Bytes::from_static(kind.as_static()),
     };
+
     let entry_type = match kind {
         EntryKind::ConfChange => EntryType::EntryConfChangeV2,
         _ => EntryType::EntryNormal,
@@ -103,6 +104,7 @@ pub fn kind_of(entry: &eraftpb::Entry) -> Option<EntryKind> {
         [byte] | [byte, _, _, _, _] => EntryKind::from_byte(byte)?,
         _ => return None,
     };
+
     let expected = match kind {
         EntryKind::ConfChange => EntryType::EntryConfChangeV2,
         _ => EntryType::EntryNormal,
@@ -210,10 +212,12 @@ impl GroupLog {
             "entry {index} does not follow {last} (log starts after {})",
             self.start_index
         );
+
         let keep = (index - self.start_index - 1) as usize;
         for dropped in self.entries.drain(keep..) {
             self.memory_bytes -= dropped.memory_bytes();
         }
+
         self.memory_bytes += entry.memory_bytes();
         self.entries.push_back(entry);
     }
@@ -323,6 +327,7 @@ impl Storage for GroupLog {
         if high > self.last_index_known() + 1 {
             return Err(StorageError::Unavailable.into());
         }
+
         let bytes_max = max_size.into().unwrap_or(u64::MAX);
         let mut bytes = 0u64;
         let mut found = Vec::new();

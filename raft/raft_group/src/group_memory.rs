@@ -100,6 +100,7 @@ impl Group {
         if !self.is_leader() || message.term != self.raft.term || message.reject {
             return;
         }
+
         let held = self.memory.held.entry(message.from).or_default();
         *held = message.index.max(*held);
         self.report_majority_staged(out);
@@ -119,6 +120,7 @@ impl Group {
             if !self.membership().has_majority(has) {
                 break;
             }
+
             self.responses.awaited.staged = self.responses.sender;
             out.events.push(Event::MajorityStaged(*first));
             self.memory.pending.pop_front();

@@ -23,10 +23,12 @@ impl Group {
     ) -> Result<&mut Window, ProposeError> {
         self.check_can_propose()?;
         self.check_lag()?;
+
         if self.window.is_none() {
             let ticket = self.next_ticket(next_sequence);
             self.window = Some(Window::new(ticket, self.limits, self.window_capacity));
         }
+
         let window = self.window.as_mut().expect("just opened");
         if durability == Durability::Memory {
             window.durability = Durability::Memory;
@@ -41,13 +43,12 @@ impl Group {
             self.window = None;
             return Ok(());
         }
-        match self.append_window(wal, out)? {
-            None => Ok(()),
-            Some(sealed) => {
-                self.raft.bcast_append();
-                self.pump(wal, out, Some(sealed))
-            }
-        }
+
+        let Some(sealed) = self.append_window(wal, out)? else {
+            return Ok(());
+        };
+        self.raft.bcast_append();
+        self.pump(wal, out, Some(sealed))
     }
 
     /// Appends the window's contents. An empty window is dropped too, because another entry is
@@ -60,8 +61,13 @@ impl Group {
         let Some(window) = self.window.take().filter(|window| !window.is_empty()) else {
             return Ok(None);
         };
-        self.window_capacity = window.len().max(self.window_capacity - self.window_capacity / 8);
-        let (ticket, durability) = (window.ticket(), window.durability);
+
+        // The next window's capacity follows a larger window at once, and smaller ones gradually.
+        let decayed_capacity = self.window_capacity - self.window_capacity / 8;
+        self.window_capacity = window.len().max(decayed_capacity);
+
+        let ticket = window.ticket();
+        let durability = window.durability;
         let frame = window.into_frame();
         self.append(frame, EntryKind::Inline, ticket, durability, wal, out).map(Some)
     }
@@ -78,10 +84,12 @@ impl Group {
         if let Err(error) = self.check_can_propose() {
             return Ok(Err(error));
         }
+
         self.close_window(wal, out)?;
         let ticket = self.next_ticket(next_sequence);
         let frame = FrameBuilder::copy_of(payload, None);
         let sealed = self.append(frame, kind, ticket, Durability::Disk, wal, out)?;
+
         self.raft.bcast_append();
         self.pump(wal, out, Some(sealed))?;
         Ok(Ok(ticket))
@@ -133,8 +141,9 @@ impl Group {
         wal: &W,
         out: &mut Outbox,
     ) -> Result<SealedFrame, WalError> {
-        let sealed =
-            wal.seal(frame, FrameKind::Entry(kind).tag(self.id, ticket.term, ticket.index))?;
+        let tag = FrameKind::Entry(kind).tag(self.id, ticket.term, ticket.index);
+        let sealed = wal.seal(frame, tag)?;
+
         let mut entry = raft_entry(kind, sealed.payload.clone(), Some(sealed.checksum));
         let appended = self.raft.append_entry(std::slice::from_mut(&mut entry));
         assert!(
@@ -147,10 +156,12 @@ impl Group {
             self.id
         );
         self.tickets.push_back(ticket);
+
         if durability == Durability::Memory {
             out.unstaged.is_due = true;
             if self.membership().is_sole_voter(self.replica) {
-                let (payload, position) = (sealed.payload.clone(), sealed.position);
+                let payload = sealed.payload.clone();
+                let position = sealed.position;
                 out.unstaged.accepted.push(Accepted { ticket, payload, position });
             } else {
                 self.memory.await_majority(ticket);

@@ -44,6 +44,7 @@ impl Group {
         self.advance_confirmation(out);
         self.seal_unstable(wal, out, sealed)?;
         self.send(out);
+
         loop {
             let sealed = self.deliver(wal, out)?;
             // Delivering may append (to leave a joint configuration) or request a hard state.
@@ -53,6 +54,7 @@ impl Group {
             self.seal_unstable(wal, out, sealed)?;
             self.send(out);
         }
+
         // After a membership change, the replicas that responded may form a majority.
         self.advance_confirmation(out);
         self.note_leadership(out);
@@ -79,6 +81,7 @@ impl Group {
             };
             out.queued_bytes -= first.bytes;
             out.queued_frames -= first.frames;
+
             if let Some(hard_state) = first.hard_state {
                 self.durable = hard_state;
             }
@@ -88,8 +91,10 @@ impl Group {
                     self.raft.raft_log.commit_to(index);
                 }
             }
+
             out.messages.extend(first.messages.into_iter().map(|message| (self.id, message)));
         }
+
         if self.origin.is_some_and(|origin| origin < durable_end) {
             self.origin = None;
         }
@@ -99,6 +104,7 @@ impl Group {
         if self.installing.as_ref().is_some_and(|it| it.origin < durable_end) {
             self.installing = None;
         }
+
         self.pump(wal, out, None)
     }
 
@@ -136,13 +142,16 @@ impl Group {
             Some(unwritten) => unwritten.add(frame.position, frame.bytes),
             None => unwritten = Some(Unwritten::at(frame.position, frame.bytes)),
         };
+
         let now = self.hard_state();
         let hard_state = self.needs_hard_state(&now).then_some(now);
         if let Some(now) = hard_state {
             let tag = FrameKind::HardState.tag(self.id, now.term, now.commit);
-            add(&seal_rewrite(wal, tag, &now.encode(), None)?);
+            let frame = seal_rewrite(wal, tag, &now.encode(), None)?;
+            add(&frame);
             self.framed = now;
         }
+
         let log = &mut self.raft.raft_log;
         let last_entry = log.unstable.entries.last().map(|entry| (entry.index, entry.term));
         #[cfg(simulation)]
@@ -159,6 +168,7 @@ impl Group {
                 }
             };
             add(&frame);
+
             let is_stored = reference.is_some();
             let (payload, checksum) = match reference {
                 Some(_) => (entry.data.clone(), checksum_of(entry)),
@@ -167,11 +177,13 @@ impl Group {
             let stored = LogEntry::new(entry.term, kind, payload, frame.position);
             log.store.append(entry.index, LogEntry { checksum, is_stored, ..stored });
         }
+
         if let Some((index, term)) = last_entry {
             log.stable_entries(index, term);
         }
         #[cfg(simulation)]
         self.show_appended(&appended);
+
         if let Some(unwritten) = unwritten {
             self.push_unwritten(Unwritten { hard_state, last_entry, ..unwritten }, out);
         }
@@ -183,11 +195,13 @@ impl Group {
         if self.raft.msgs.is_empty() {
             return;
         }
+
         let mut messages = mem::take(&mut self.raft.msgs);
         self.withhold_notices(&mut messages, out);
         self.memory.mark(&mut messages);
         self.stamp_unneeded(&mut messages);
         self.add_acknowledged_to_heartbeats(&mut messages);
+
         let ahead_of_write = self.is_leader() && self.durable.term == self.term();
         let is_early = |message: &Message| match message.get_msg_type() {
             MessageType::MsgHeartbeatResponse => true,
@@ -197,10 +211,12 @@ impl Group {
         };
         let early = messages.extract_if(.., |message| is_early(message));
         out.messages.extend(early.map(|message| (self.id, message)));
+
         match self.unwritten.back_mut() {
             Some(last) if !ahead_of_write => last.messages.append(&mut messages),
             _ => out.messages.extend(messages.drain(..).map(|message| (self.id, message))),
         }
+
         messages.shrink_to(MESSAGES_KEPT);
         self.raft.msgs = messages;
     }
@@ -223,13 +239,17 @@ impl Group {
                 let payload = entry.payload.clone();
                 self.change_members(index, &payload, out);
             }
+
             self.delivered = index;
             self.responses.awaited.committed = self.responses.sender;
             self.push_committed(index, out);
         }
-        if self.memory.committed(self.delivered) {
+
+        let had_pending = self.memory.committed(self.delivered);
+        if had_pending {
             self.responses.awaited.staged = self.responses.sender;
         }
+
         let log = &self.raft.raft_log;
         let applied = self.delivered.min(log.persisted);
         let mut sealed = None;
@@ -238,6 +258,7 @@ impl Group {
                 // `raft` may be about to append, and the window's contents must come first.
                 sealed = self.append_window(wal, out)?;
             }
+
             self.raft.commit_apply(applied);
             self.raft.raft_log.store.note_applied(applied);
             if self.is_leader() && !self.raft.raft_log.unstable.entries.is_empty() {
@@ -261,17 +282,16 @@ impl Group {
         let term = Term(entry.term);
         #[cfg(simulation)]
         self.show_committed(index, term);
-        let ticket = loop {
-            match self.tickets.front() {
-                Some(first) if first.index.0 <= index => {
-                    let first = self.tickets.pop_front();
-                    if first.is_some_and(|first| (first.index.0, first.term) == (index, term)) {
-                        break first;
-                    }
-                }
-                _ => break None,
+
+        let mut ticket = None;
+        while self.tickets.front().is_some_and(|first| first.index.0 <= index) {
+            let first = self.tickets.pop_front();
+            if first.is_some_and(|first| (first.index.0, first.term) == (index, term)) {
+                ticket = first;
+                break;
             }
-        };
+        }
+
         out.events.push(Event::Committed(Committed {
             raft_group: self.id,
             term,
@@ -281,10 +301,9 @@ impl Group {
             position: entry.position,
             ticket,
         }));
-        if self.is_leader()
-            && term == self.term()
-            && self.leadership.leadership != Leadership::Ready
-        {
+
+        let leads_entry_term = self.is_leader() && term == self.term();
+        if leads_entry_term && self.leadership.leadership != Leadership::Ready {
             self.leadership.leadership = Leadership::Ready;
             out.events.push(Event::Leadership(self.leadership));
         }

@@ -36,11 +36,13 @@ impl Group {
             }
             return Ok(Err(error));
         }
+
         if message.get_msg_type() == MessageType::MsgRequestVoteResponse
             && Mutant::OldVoteCounts.is_on()
         {
             message.term = message.term.max(self.raft.term);
         }
+
         if message.get_msg_type() == MessageType::MsgSnapshot {
             return self.handle_offer(message, wal, out);
         }
@@ -51,19 +53,25 @@ impl Group {
         if self.abstains(&message) {
             return Ok(Ok(()));
         }
+
         self.restore_resent(&message, wal, out)?;
         self.note_traffic(&message);
         self.note_readers(&message, out);
         self.note_unneeded(&message);
         self.withdraw_acknowledgements(&message);
         let withdrawal = self.verify_heartbeat(&mut message);
+
+        // `raft` consumes the message and changes the state that these depend on.
         let marked = is_marked(&message);
         let is_commit_notice = self.is_commit_notice(&message);
         let repeats_probe = self.repeats_probe(&message);
-        if self.raft.step(message).is_err() {
+
+        let is_rejected = self.raft.step(message).is_err();
+        if is_rejected {
             let reason = "a proposal for a replica that does not lead";
             return Ok(Err(StepError::Malformed { raft_group: self.id, reason }));
         }
+
         if let Some(to) = repeats_probe {
             self.limit_repeated_probe(to);
         }
@@ -74,6 +82,7 @@ impl Group {
         if marked {
             self.respond_early(out);
         }
+
         self.pump(wal, out, None)?;
         Ok(Ok(()))
     }

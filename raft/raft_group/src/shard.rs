@@ -98,12 +98,19 @@ impl<W: FrameLog> RaftShard<W> {
         raft_group: RaftGroupId,
         durability: Durability,
     ) -> Result<RefMut<'_, Window>, ProposeError> {
+        // The closure of `RefMut::filter_map` cannot return an error, so it leaves it here.
         let mut failed = None;
         let state = self.state.borrow_mut();
         let wake = state.closes_immediately(raft_group, durability);
-        let window = RefMut::filter_map(state, |state| {
-            state.open_window(raft_group, durability).map_err(|error| failed = Some(error)).ok()
-        });
+        let window =
+            RefMut::filter_map(state, |state| match state.open_window(raft_group, durability) {
+                Ok(window) => Some(window),
+                Err(error) => {
+                    failed = Some(error);
+                    None
+                }
+            });
+
         match window {
             Ok(window) => {
                 if wake {
@@ -127,16 +134,19 @@ impl<W: FrameLog> RaftShard<W> {
             matches!(kind, EntryKind::Control | EntryKind::Inline | EntryKind::ExtentRef),
             "the broker cannot propose {kind:?} entries"
         );
+
         let mut state = self.state.borrow_mut();
         let bytes_max = state.options.entry_bytes_max;
         if payload.len() > bytes_max {
             return Err(ProposeError::TooLarge { bytes: payload.len(), bytes_max });
         }
-        let (queued_bytes, queued_bytes_max) =
-            (state.out.queued_bytes, state.options.queued_bytes_max);
+
+        let queued_bytes = state.out.queued_bytes;
+        let queued_bytes_max = state.options.queued_bytes_max;
         if queued_bytes >= queued_bytes_max {
             return Err(ProposeError::Backlog { queued_bytes, queued_bytes_max });
         }
+
         self.step_group(&mut state, raft_group, |group, out, next_sequence, wal| {
             group.propose_alone(kind, payload, next_sequence, wal, out)
         })
@@ -192,6 +202,7 @@ impl<W: FrameLog> RaftShard<W> {
             // The empty append still identifies the leader, and the response reports the log end.
             message.entries.clear();
         }
+
         self.step_group(&mut state, raft_group, |group, out, _, wal| group.step(message, wal, out))
             .unwrap_or_else(|error| Err(error.into()))
     }
@@ -438,12 +449,17 @@ impl<W: FrameLog> RaftShard<W> {
         let Some((group, out, next_sequence)) = state.group_mut(raft_group) else {
             return Err(StepUnavailable::UnknownGroup(raft_group));
         };
+
         let result = step(group, out, next_sequence, &self.wal);
         self.work.notify_one();
-        result.map_err(|error| {
-            state.fail(error);
-            StepUnavailable::Stopped
-        })
+
+        match result {
+            Ok(output) => Ok(output),
+            Err(error) => {
+                state.fail(error);
+                Err(StepUnavailable::Stopped)
+            }
+        }
     }
 }
 

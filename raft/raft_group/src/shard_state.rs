@@ -184,7 +184,9 @@ impl ShardState {
 
     /// Notifies the broker of the `memory` entries that a majority has staged.
     pub fn report_majority_staged(&mut self) {
-        self.groups.values_mut().for_each(|group| group.report_majority_staged(&mut self.out));
+        for group in self.groups.values_mut() {
+            group.report_majority_staged(&mut self.out);
+        }
     }
 
     pub fn open_window(
@@ -195,11 +197,13 @@ impl ShardState {
         if self.failed.is_some() {
             return Err(ProposeError::Stopped);
         }
-        let (queued_bytes, queued_bytes_max) =
-            (self.out.queued_bytes, self.options.queued_bytes_max);
+
+        let queued_bytes = self.out.queued_bytes;
+        let queued_bytes_max = self.options.queued_bytes_max;
         if queued_bytes >= queued_bytes_max {
             return Err(ProposeError::Backlog { queued_bytes, queued_bytes_max });
         }
+
         let group = self.groups.get_mut(&id).ok_or(ProposeError::UnknownGroup(id))?;
         let was_open = group.window.is_some();
         let window = group.open_window(durability, &mut self.next_sequence)?;
@@ -217,6 +221,7 @@ impl ShardState {
         if self.out.queued_bytes < bytes_max {
             return false;
         }
+
         let queued = |group: &Group| group.unwritten.iter().map(|it| it.bytes).sum::<usize>();
         let followed = self.groups.values().filter(|group| !group.is_leader());
         self.group(id).is_some_and(|group| queued(group) > 0)
@@ -231,18 +236,18 @@ impl ShardState {
             let Some(group) = self.groups.get_mut(id) else {
                 return false;
             };
-            let due = match &group.window {
-                None => return false,
-                Some(window) => {
-                    let has_room = self.out.queued_bytes < self.options.ahead_bytes_max();
-                    !self.writing || closes_during_write(group, window.durability, has_room)
-                }
+            let Some(window) = &group.window else {
+                return false;
             };
-            if due && result.is_ok() {
+
+            let has_room = self.out.queued_bytes < self.options.ahead_bytes_max();
+            let is_due = !self.writing || closes_during_write(group, window.durability, has_room);
+            if is_due && result.is_ok() {
                 result = group.close_window(wal, &mut self.out);
             }
             group.window.is_some()
         });
+
         self.opened = opened;
         result
     }
@@ -256,11 +261,13 @@ impl ShardState {
         self.durable_end = durable_end;
         self.out.deferrable.retain(|position| *position >= durable_end);
         self.out.forget_unaccepted_before(durable_end);
+
         for group in self.groups.values_mut() {
             if group.unwritten.front().is_some_and(|first| first.position < durable_end) {
                 group.written(durable_end, wal, &mut self.out)?;
             }
         }
+
         self.groups.retain(|_, group| group.removed.is_none_or(|position| position >= durable_end));
         if self.out.last_sealed.is_some_and(|last| last < durable_end) {
             self.out.queued_frames -= mem::take(&mut self.out.unowned_frames);

@@ -51,10 +51,13 @@ impl Outbox {
     /// If staging is due, returns the last frame that it covers.
     fn begin_staging(&mut self) -> Option<WalPosition> {
         let last = self.last_sealed.unwrap_or(WalPosition::START);
-        mem::take(&mut self.unstaged.is_due).then(|| {
-            mem::swap(&mut self.unstaged, &mut self.being_staged);
-            last
-        })
+        if !self.unstaged.is_due {
+            return None;
+        }
+
+        self.unstaged.is_due = false;
+        mem::swap(&mut self.unstaged, &mut self.being_staged);
+        Some(last)
     }
 }
 
@@ -68,6 +71,7 @@ impl ShardState {
             self.out.events.extend(output.accepted.drain(..).map(Event::Accepted));
             self.out.messages.append(&mut output.responses);
         }
+
         output.accepted.clear();
         output.responses.clear();
         self.out.being_staged = output;
@@ -81,10 +85,12 @@ impl<W: FrameLog> RaftShard<W> {
         if !state.out.unstaged.is_due {
             return;
         }
+
         if !self.wal.may_stage_inline() {
             self.staging.notify_one();
         } else if let Some(last) = state.out.begin_staging() {
-            state.end_staging(last, Mutant::MemoryNotStaged.is_on() || self.wal.stage());
+            let is_staged = Mutant::MemoryNotStaged.is_on() || self.wal.stage();
+            state.end_staging(last, is_staged);
         }
     }
 
@@ -97,8 +103,10 @@ impl<W: FrameLog> RaftShard<W> {
                 self.work.notify_one();
                 continue;
             }
+
             let Some(last) = self.state.borrow_mut().out.begin_staging() else { continue };
             let is_staged = Mutant::MemoryNotStaged.is_on() || self.wal.stage_beside().await;
+
             let mut state = self.state.borrow_mut();
             state.end_staging(last, is_staged);
             // A follower may have responded before this replica had staged the entry.

@@ -80,6 +80,7 @@ impl Window {
         if bytes > entry_bytes_max {
             return Err(WindowFull::Never { bytes, bytes_max: entry_bytes_max });
         }
+
         let room = window_bytes_max.saturating_sub(self.len());
         if !self.is_empty() && bytes > room {
             return Err(WindowFull::Later { bytes, room });
@@ -95,7 +96,9 @@ impl Window {
 
     /// Appends all pieces or none, and returns their combined range.
     pub fn append_all(&mut self, pieces: &[&[u8]]) -> Result<Range<usize>, WindowFull> {
-        self.check_room(pieces.iter().map(|piece| piece.len()).sum())?;
+        let bytes: usize = pieces.iter().map(|piece| piece.len()).sum();
+        self.check_room(bytes)?;
+
         let start = self.len();
         for piece in pieces {
             self.frame.append(piece);

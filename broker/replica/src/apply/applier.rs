@@ -79,12 +79,12 @@ impl Apply for &Applier {
             committed.payload = RunRef::stored(&committed.payload).blank_run();
         }
         self.shard.metrics.entries_committed.add(1);
-        match self.must_hold(&committed) {
-            true => {
-                let until = self.lacks(&committed).unwrap_or_default();
-                self.leadership.hold(committed.raft_group, Held::Entry(committed), until);
-            }
-            false => self.apply_entry(&committed),
+
+        if self.must_hold(&committed) {
+            let until = self.lacks(&committed).unwrap_or_default();
+            self.leadership.hold(committed.raft_group, Held::Entry(committed), until);
+        } else {
+            self.apply_entry(&committed);
         }
     }
 
@@ -93,6 +93,7 @@ impl Apply for &Applier {
         let is_complete = self.apply_items(raft_group, &accepted.payload, true);
         self.extent_queues.state.entry_applied();
         self.acknowledger.reached(raft_group, ReplicaAcks::Held, index.0);
+
         // Otherwise a transaction's commit, on another shard, would be durable before its records.
         let is_plain =
             |item: Item| BatchHeader::parse(&item.body).is_ok_and(|it| !it.is_transactional());
@@ -129,24 +130,36 @@ impl Applier {
     /// They are skipped: the partition's current group has a copy of them, and they must not
     /// interleave with that copy if the partition is being reassigned back.
     fn apply_items(&self, group: RaftGroupId, payload: &Bytes, early: bool) -> bool {
-        let (mut touched, mut is_complete) = (self.state.touched.take(), true);
+        let mut touched = self.state.touched.take();
+        let mut is_complete = true;
+
         for item in entry::items(payload) {
             let item = item.unwrap_or_else(|e| panic!("{e}: written by another version?"));
             let base_offset = || match item.kind {
                 ItemKind::Batch => Some(BatchHeader::parse(&item.body).ok()?.base_offset),
                 ItemKind::Claim | ItemKind::ColdLog | ItemKind::LogStart | ItemKind::Expiry => None,
             };
-            let applied =
-                self.partition_in(group, item.partition, base_offset).filter(|partition| {
-                    (item.memory || !early) && self.apply_item(partition, item, early)
-                });
-            is_complete &= applied.is_some();
-            if let Some(partition) = applied
-                && !touched.last().is_some_and(|last: &Rc<Partition>| Rc::ptr_eq(last, &partition))
-            {
+            let Some(partition) = self.partition_in(group, item.partition, base_offset) else {
+                is_complete = false;
+                continue;
+            };
+            if early && !item.memory {
+                is_complete = false;
+                continue;
+            }
+
+            let is_visible = self.apply_item(&partition, item, early);
+            if !is_visible {
+                is_complete = false;
+                continue;
+            }
+
+            let is_repeated = touched.last().is_some_and(|last| Rc::ptr_eq(last, &partition));
+            if !is_repeated {
                 touched.push(partition);
             }
         }
+
         for partition in touched.drain(..) {
             partition.wake(partition.state.borrow().announce());
         }
@@ -167,32 +180,37 @@ impl Applier {
                 if early && header.base_offset > state.high_watermark() {
                     return false;
                 }
+
                 partition.log.batch_committed(&header);
                 let bytes = item.body.len();
                 // A `memory` batch comes here again when it is durable.
                 let is_known = header.last_offset() < state.high_watermark();
                 let body = if is_known { item.body } else { unpinned(item.body) };
-                let known = state.producers().counts();
-                let news = state.commit(&header, body, self.producers.clock_ms());
-                self.producers.count_added(known, state.producers().counts());
-                if news {
+
+                let counts_before = state.producers().counts();
+                let is_new = state.commit(&header, body, self.producers.clock_ms());
+                self.producers.count_added(counts_before, state.producers().counts());
+
+                if is_new {
                     self.tail.grew(cached_bytes(bytes));
                     self.backlog.mark_dirty(partition);
                     if self.extent_queues.is_roll_due(partition, &state) {
                         self.backlog.request_flush();
                     }
+
                     self.shard.node.memory.note_batch(bytes);
                     self.state.small_commits.count(partition.id.topic, bytes, Instant::recent());
                     if bytes < COPIED_BYTES_END {
                         self.backlog.pin_unframed(cached_bytes(bytes));
                     }
                 }
-                news
+                is_new
             }
             ItemKind::Claim => {
                 let claim = Claim::decode(&item.body)
                     .unwrap_or_else(|| panic!("claim of {:?} is malformed", partition.id));
-                partition.wake(state.commit_claim(claim));
+                let wake = state.commit_claim(claim);
+                partition.wake(wake);
                 false
             }
             ItemKind::ColdLog => {
@@ -207,10 +225,14 @@ impl Applier {
                 let to = item.body.as_ref().try_into().map(i64::from_le_bytes);
                 let to =
                     to.unwrap_or_else(|_| panic!("log start of {:?} is malformed", partition.id));
-                partition.wake(match item.kind == ItemKind::Expiry {
-                    true => state.commit_expiry(to),
-                    false => state.commit_log_start(to),
-                });
+
+                let wake = if item.kind == ItemKind::Expiry {
+                    state.commit_expiry(to)
+                } else {
+                    state.commit_log_start(to)
+                };
+                partition.wake(wake);
+
                 if !Mutant::DeletionForgotten.is_on() {
                     partition.log.delete_before(to);
                 }
@@ -257,9 +279,11 @@ impl Applier {
 
     /// Applies one committed entry.
     fn apply_entry(&self, committed: &Committed) {
-        let (group, index) = (committed.raft_group, committed.index);
+        let group = committed.raft_group;
+        let index = committed.index;
         let mut bytes = committed.position.footprint(committed.payload.len());
         self.extent_queues.term_reached(group, committed.term);
+
         match committed.kind {
             EntryKind::Inline => {
                 if let Some(run) = Run::of(&committed.payload) {
@@ -267,7 +291,9 @@ impl Applier {
                 }
                 self.extent_queues.entry_committed(&self.wal, committed);
                 self.apply_items(group, &committed.payload, false);
-                let (image, commits) = (self.images.borrow(), &self.state.small_commits);
+
+                let image = self.images.borrow();
+                let commits = &self.state.small_commits;
                 if let Some(it) = commits.classify(&image, self.shard.count, &committed.payload) {
                     self.wal.expect_small_commits(it);
                 }
@@ -281,6 +307,7 @@ impl Applier {
             EntryKind::Stub => self.apply_stub(group, &committed.payload),
             EntryKind::ExtentRef => bytes += self.apply_reference(committed),
         }
+
         self.extent_queues.state.entry_applied();
         self.acknowledger.reached(group, ReplicaAcks::Held, index.0);
         self.backlog.entry_applied(group, index, bytes);
@@ -297,18 +324,22 @@ impl Applier {
         let Some(partition) = self.partition_in(committed.raft_group, id, base_offset) else {
             return 0;
         };
+
         let mut bytes = 0;
         for (header, _) in &reference.headers {
             let Some(body) = self.extent_queues.take_referenced(&partition, header) else {
                 // A replay meets batches that the checkpoint covers.
-                let (offset, end) = (header.base_offset, partition.state.borrow().high_watermark());
+                let offset = header.base_offset;
+                let end = partition.state.borrow().high_watermark();
                 assert!(offset < end, "{id:?}: the referenced batch at {offset} was not loaded");
                 continue;
             };
+
             bytes += body.len();
             let item = Item { kind: ItemKind::Batch, memory: false, partition: id, body };
             self.apply_item(&partition, item, false);
         }
+
         partition.wake(partition.state.borrow().announce());
         self.extent_queues.reference_applied(bytes);
         bytes
@@ -325,10 +356,20 @@ impl Applier {
             // deferred events.
             return Some(0);
         }
-        let required =
-            required_metadata(committed).filter(|index| *index > self.images.current().index);
+
+        let required = required_metadata(committed)?;
+        if required <= self.images.current().index {
+            return None;
+        }
+
         let never_comes = self.shard.node.is_recovering_alone.load(Ordering::Relaxed);
-        required.filter(|_| !never_comes && !Mutant::MetadataNotWaitedFor.is_on())
+        if never_comes {
+            return None;
+        }
+        if Mutant::MetadataNotWaitedFor.is_on() {
+            return None;
+        }
+        Some(required)
     }
 
     /// Whether a partition of the entry's group has to be copied first (`metadata::LaggingReplicas`).
@@ -353,10 +394,13 @@ impl Applier {
         base_offset: impl FnOnce() -> Option<i64>,
     ) -> Option<Rc<Partition>> {
         let partition = self.partitions.get(id).filter(|it| it.state.borrow().group() == group)?;
+
         let image = self.images.borrow();
         if image.lagging.contains(image.node, group, id) && self.is_salvaging(&image, group) {
             let end = partition.state.borrow().high_watermark();
-            return (base_offset()? <= end).then_some(partition);
+            if base_offset()? > end {
+                return None;
+            }
         }
         Some(partition)
     }

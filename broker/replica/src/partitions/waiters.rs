@@ -49,6 +49,7 @@ impl ProduceJoin {
             if self.expired.get() {
                 return Poll::Ready(false);
             }
+
             self.waker.replace(Some(cx.waker().clone()));
             Poll::Pending
         })
@@ -68,8 +69,8 @@ impl ProduceJoin {
     /// Marks the request as timed out and wakes it.
     pub fn expire(&self) {
         self.expired.set(true);
-        if let Some(w) = self.waker.take() {
-            w.wake();
+        if let Some(waker) = self.waker.take() {
+            waker.wake();
         }
     }
 }
@@ -95,10 +96,12 @@ impl Drop for ProduceTicket {
     fn drop(&mut self) {
         let open = self.0.open.get() - 1;
         self.0.open.set(open);
-        if open == 0
-            && let Some(w) = self.0.waker.take()
-        {
-            w.wake();
+        if open > 0 {
+            return;
+        }
+
+        if let Some(waker) = self.0.waker.take() {
+            waker.wake();
         }
     }
 }
@@ -118,13 +121,18 @@ pub struct Waiters {
 impl Waiters {
     /// No waiters.
     pub fn new(partition: PartitionId) -> Waiters {
-        let (produce, log_start, claim, fetch) = Default::default();
-        Waiters { partition, produce, log_start, claim, fetch }
+        Waiters {
+            partition,
+            produce: VecDeque::new(),
+            log_start: Vec::new(),
+            claim: Vec::new(),
+            fetch: VecDeque::new(),
+        }
     }
 
     /// Completes `ticket` once everything up to `last_offset` is committed.
     pub fn wait_commit(&mut self, last_offset: i64, ticket: ProduceTicket) {
-        let at = self.produce.partition_point(|(o, _)| *o <= last_offset);
+        let at = self.produce.partition_point(|(offset, _)| *offset <= last_offset);
         self.produce.insert(at, (last_offset, ticket));
     }
 
@@ -190,6 +198,7 @@ impl Waiters {
     /// In this order, sessions on other shards are notified before the producer gets its response.
     pub(super) fn advanced(&mut self, high_watermark: i64) {
         self.wake_fetches();
+
         while self.produce.front().is_some_and(|(last, _)| *last < high_watermark) {
             self.produce.pop_front();
         }
@@ -200,7 +209,9 @@ impl Waiters {
 
     /// Wakes all waiting fetches, because state that they report has changed.
     pub fn wake_fetches(&mut self) {
-        self.fetch.drain(..).for_each(|signal| signal.note_change(self.partition));
+        for signal in self.fetch.drain(..) {
+            signal.note_change(self.partition);
+        }
         self.shrink_if_empty();
     }
 

@@ -43,8 +43,10 @@ impl MessageBatch {
             self.tail.put_u8(VERSION);
         }
         self.messages += 1;
+
         let members = members_of(message);
         self.put_head(raft_group, message, members.is_some());
+
         if let Some(members) = members {
             let metadata = message.get_snapshot().get_metadata();
             self.tail.put_u64_le(metadata.index);
@@ -52,6 +54,7 @@ impl MessageBatch {
             self.tail.put_u32_le(members.len() as u32);
             self.tail.put_slice(&members);
         }
+
         if !message.entries.is_empty() {
             self.tail.put_u32_le(message.entries.len() as u32);
             for entry in &message.entries {
@@ -69,6 +72,7 @@ impl MessageBatch {
             (REJECT_HINT, message.reject_hint),
             (PRIORITY, message.priority as u64),
         ];
+
         let mut fields = 0;
         for (bit, number) in numbers {
             fields |= if number != 0 { bit } else { 0 };
@@ -76,6 +80,7 @@ impl MessageBatch {
         fields |= if message.context.is_empty() { 0 } else { CONTEXT };
         fields |= if has_snapshot { SNAPSHOT } else { 0 };
         fields |= if message.entries.is_empty() { 0 } else { ENTRIES };
+
         let tail = &mut self.tail;
         tail.put_u8(type_to_byte(message.get_msg_type()));
         tail.put_u8(u8::from(message.reject));
@@ -83,6 +88,7 @@ impl MessageBatch {
         for number in [raft_group.0, message.from, message.to, message.term] {
             tail.put_u64_le(number);
         }
+
         for (_, number) in numbers.into_iter().filter(|(_, number)| *number != 0) {
             tail.put_u64_le(number);
         }
@@ -97,16 +103,20 @@ impl MessageBatch {
         let kind = kind_of(entry).expect("entries of the log have kinds");
         self.entries += 1;
         let checksum = checksum_of(entry);
+        let checksum_flag = if checksum.is_some() { HAS_CHECKSUM } else { 0 };
+
         self.tail.put_u64_le(entry.term);
-        self.tail.put_u8(kind as u8 | if checksum.is_some() { HAS_CHECKSUM } else { 0 });
+        self.tail.put_u8(kind as u8 | checksum_flag);
         self.tail.put_u32_le(u32::try_from(entry.data.len()).expect("entries are bounded"));
         if let Some(checksum) = checksum {
             self.tail.put_u32_le(checksum);
         }
+
         if entry.data.len() <= COPY_BYTES_MAX {
             self.tail.put_slice(&entry.data);
             return;
         }
+
         let head = self.tail.split().freeze();
         self.push_piece(head, None);
         self.push_piece(entry.data.clone(), checksum);

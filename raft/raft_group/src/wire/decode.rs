@@ -27,19 +27,22 @@ fn check_checksums(
     sum: u32,
     messages: &[(RaftGroupId, Message)],
 ) -> Result<(), WireError> {
-    let (mut at, mut found) = (0, 0);
+    let mut at = 0;
+    let mut found = 0;
     let entries = messages.iter().flat_map(|(_, message)| message.entries.iter());
     for (entry, checksum) in entries.filter_map(|entry| Some((entry, checksum_of(entry)?))) {
-        // payloads are slices of the body
+        // Payloads are slices of the body.
         let payload = entry.data.as_ptr() as usize - body.as_ptr() as usize;
         found = sum_with(found, &body[at..payload], None);
         found = sum_with(found, &entry.data, Some(checksum));
         at = payload + entry.data.len();
     }
-    match at == 0 || sum_with(found, &body[at..], None) == sum {
-        true => Ok(()),
-        false => Err(WireError::Checksum),
+
+    let has_checksums = at != 0;
+    if has_checksums && sum_with(found, &body[at..], None) != sum {
+        return Err(WireError::Checksum);
     }
+    Ok(())
 }
 
 fn take_messages(mut body: Bytes) -> Result<Vec<(RaftGroupId, Message)>, WireError> {
@@ -47,6 +50,7 @@ fn take_messages(mut body: Bytes) -> Result<Vec<(RaftGroupId, Message)>, WireErr
     if version != VERSION {
         return Err(WireError::Version { expected: VERSION, found: version });
     }
+
     let mut messages = Vec::new();
     let mut entries_left = ENTRIES_READ_MAX;
     while !body.is_empty() {
@@ -65,6 +69,7 @@ fn take_message(
     if body.len() < HEAD_BYTES {
         return Err(WireError::Short);
     }
+
     let mut message = Message::default();
     message.set_msg_type(type_from_byte(body.get_u8())?);
     message.reject = match body.get_u8() {
@@ -72,13 +77,17 @@ fn take_message(
         1 => true,
         _ => return Err(WireError::Flag),
     };
+
     let fields = body.get_u16_le();
     if fields & !FIELDS != 0 {
         return Err(WireError::UnknownFields(fields));
     }
+
     let raft_group = RaftGroupId(body.get_u64_le());
-    (message.from, message.to) = (body.get_u64_le(), body.get_u64_le());
+    message.from = body.get_u64_le();
+    message.to = body.get_u64_le();
     message.term = body.get_u64_le();
+
     let mut number = |bit| match fields & bit {
         0 => Ok(0),
         _ => take_u64(body),
@@ -89,6 +98,7 @@ fn take_message(
     message.commit_term = number(COMMIT_TERM)?;
     message.reject_hint = number(REJECT_HINT)?;
     message.priority = number(PRIORITY)? as i64;
+
     if fields & CONTEXT != 0 {
         let len = take::<1>(body)?[0];
         message.context = take_slice(body, usize::from(len))?;
@@ -122,10 +132,12 @@ fn take_entries(
         return Err(WireError::TooMany { count_max: ENTRIES_READ_MAX });
     }
     *entries_left -= count;
+
     if count > body.len() / ENTRY_HEAD_BYTES {
         return Err(WireError::Short);
     }
     message.index.checked_add(count as u64 + 1).ok_or(WireError::Index)?;
+
     let mut entries = Vec::with_capacity(count);
     for position in 1..=count as u64 {
         let term = take_u64(body)?;
@@ -137,10 +149,14 @@ fn take_entries(
             0 => None,
             _ => Some(u32::from_le_bytes(take(body)?)),
         };
-        let mut entry = raft_entry(kind, take_slice(body, len)?, checksum);
-        (entry.term, entry.index) = (term, message.index + position);
+        let payload = take_slice(body, len)?;
+
+        let mut entry = raft_entry(kind, payload, checksum);
+        entry.term = term;
+        entry.index = message.index + position;
         entries.push(entry);
     }
+
     message.entries = entries.into();
     Ok(())
 }

@@ -104,8 +104,8 @@ impl FrameBuilder {
     /// Moves a frame that outgrows its buffer to a slab, if it is large and fits into one.
     fn make_room(&mut self, bytes: usize) {
         let wanted = (self.buffer.len() + bytes).next_multiple_of(FRAME_ALIGNMENT);
-        if wanted > self.buffer.capacity() && (SLAB_FRAME_BYTES_MIN..=SLAB_BYTES).contains(&wanted)
-        {
+        let outgrows_buffer = wanted > self.buffer.capacity();
+        if outgrows_buffer && (SLAB_FRAME_BYTES_MIN..=SLAB_BYTES).contains(&wanted) {
             // Reserve extra room: the frame may keep growing, and each move is a copy.
             let mut larger = room_for(wanted.max(SLAB_BYTES / 4));
             larger.extend_from_slice(&self.buffer);
@@ -146,8 +146,8 @@ impl FrameBuilder {
     pub fn ends_with_verified_batch(&mut self, start: usize) {
         let batch = &self.payload()[start..];
         if batch.len() >= record::COMBINED_BYTES_MIN {
-            self.known =
-                (self.len(), record::crc32c_append_batch(self.checksum_before(start), batch));
+            let checksum = record::crc32c_append_batch(self.checksum_before(start), batch);
+            self.known = (self.len(), checksum);
         }
     }
 
@@ -159,15 +159,18 @@ impl FrameBuilder {
         if let Some(rest) = self.buffer.split_remainder() {
             RESTS.with_borrow_mut(|rests| rests.keep(rest));
         }
+
         if self.is_small() {
             let frame = Bytes::copy_from_slice(&self.buffer);
             let payload = frame.slice(HEADER_BYTES..);
             return (frame, payload);
         }
+
         self.buffer.pad();
         // Room that was reserved for a larger window. In a mapping it was never touched.
         let capacity = self.buffer.capacity();
         let is_sparse = capacity < MAPPED_BYTES_MIN && end < capacity / SPARSE_DIVISOR;
+
         let frame = self.buffer.freeze();
         let payload = frame.slice(HEADER_BYTES..end);
         (frame, if is_sparse { Bytes::copy_from_slice(&payload) } else { payload })

@@ -148,15 +148,19 @@ impl Wal {
         if let Some(error) = &state.failed {
             return Err(error.clone());
         }
-        let (identity, is_small) = (self.identity.get(), payload.is_small());
+
+        let identity = self.identity.get();
+        let is_small = payload.is_small();
         let is_packed = is_small && identity.is_packed;
         let unit = if is_packed { HEADER_BYTES } else { FRAME_ALIGNMENT };
         let bytes = (HEADER_BYTES + payload.len()).next_multiple_of(unit);
+
         let file_before = state.pool.number;
         let (position, chunk) = state.place(bytes as u64, is_packed);
         if position.file != file_before {
             self.supply.wake();
         }
+
         let checksum = payload.checksum();
         let header = FrameHeader {
             stream: identity.stream,
@@ -168,10 +172,12 @@ impl Wal {
             tag,
         };
         let (mut frame, payload) = payload.finish(&header);
-        match is_small {
-            true => chunk.copy(&frame, bytes),
-            false => chunk.share(frame.clone()),
+        if is_small {
+            chunk.copy(&frame, bytes);
+        } else {
+            chunk.share(frame.clone());
         }
+
         frame.truncate(HEADER_BYTES + payload.len());
         self.staging.sealed(position, frame);
         Ok(SealedFrame { position, payload, checksum, bytes })
@@ -233,11 +239,13 @@ impl Wal {
     async fn write_all_queued(&self, load: ShardLoad) -> Result<WalPosition, WalError> {
         assert!(!self.writing.get(), "two tasks write the WAL in {}", self.dir.display());
         let guard = WriteGuard::new(self);
+
         let chunks = self.state.borrow().queue.len();
         for _ in 0..chunks {
             self.check_open()?;
             self.write_first_chunk(load).await?;
         }
+
         guard.done();
         self.check_open()?;
         Ok(self.durable_end())
@@ -252,13 +260,18 @@ impl Wal {
             Ok(file) => file,
             Err(error) => return Err(self.fail(error)),
         };
+
         let Some(chunk) = self.state.borrow_mut().queue.pop_front() else {
             return Ok(());
         };
         let handle = file.handle.expect("files that are written are open");
 
-        let (begin, end, bytes) = (chunk.begin, chunk.end(), chunk.bytes());
-        let (offset, buffers) = (begin.offset, chunk.into_buffers());
+        let begin = chunk.begin;
+        let end = chunk.end();
+        let bytes = chunk.bytes();
+        let offset = begin.offset;
+        let buffers = chunk.into_buffers();
+
         let timer = Timer::drive("WAL write");
         let written = match load {
             _ if Mutant::WalWriteNotAwaited.is_on() => {
@@ -269,17 +282,20 @@ impl Wal {
             ShardLoad::Idle => handle.write_durable_alone(offset, buffers).await,
             ShardLoad::Busy => handle.write_durable(offset, buffers).await,
         };
+
         let took = timer.stop(bytes);
         self.longest_write.update(|longest| longest.max(took));
         if let Some(observer) = self.write_observer.get() {
             observer(took);
         }
+
         if let Err(error) = written
             && !Mutant::WalErrorIgnored.is_on()
         {
             let message = error.to_string();
             return Err(self.fail(WalError::Failed { file: file.path, offset, message }));
         }
+
         let mut state = self.state.borrow_mut();
         assert!(
             state.durable.sequence == begin.sequence,

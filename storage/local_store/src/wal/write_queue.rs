@@ -92,15 +92,24 @@ impl State {
             last.buffers.len() < BUFFERS_PER_WRITE_MAX
                 && last.bytes() + bytes <= BYTES_PER_WRITE_MAX
         });
-        let unused = open.filter(|_| is_packed).map_or(0, |it| it.end().offset - it.end.offset);
+
+        // A packed frame may begin in the padding of the open write's last page.
+        let unused = match open {
+            Some(last) if is_packed => last.end().offset - last.end.offset,
+            _ => 0,
+        };
         let (file, offset) = self.pool.place(bytes, unused);
         let position = WalPosition { sequence: self.next_sequence, file, offset };
         self.next_sequence += 1;
-        if open.is_none_or(|last| last.begin.file != file) {
+
+        let begins_write = open.is_none_or(|last| last.begin.file != file);
+        if begins_write {
             assert!(offset.is_multiple_of(FRAME_ALIGNMENT as u64), "a write begins at {position}");
-            let (buffers, tail) = Default::default();
+            let buffers = Vec::new();
+            let tail = AlignedBuf::default();
             self.queue.push_back(Chunk { begin: position, end: position, buffers, tail });
         }
+
         let chunk = self.queue.back_mut().expect("just pushed");
         chunk.end = WalPosition { sequence: self.next_sequence, file, offset: offset + bytes };
         (position, chunk)
