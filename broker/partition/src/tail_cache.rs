@@ -199,6 +199,8 @@ impl TailCache {
             self.flushed_bytes += cached_bytes(b.bytes.len());
             self.flushed += 1;
         }
+
+        self.assert_flushed_prefix();
     }
 
     /// Drops flushed batches from the front until `bytes` are freed. Returns the bytes freed.
@@ -242,7 +244,20 @@ impl TailCache {
             drop_sliced(std::mem::replace(&mut self.batches, kept));
         }
         self.shrink();
+
+        self.assert_flushed_prefix();
         freed
+    }
+
+    fn assert_flushed_prefix(&self) {
+        assert!(
+            self.flushed <= self.batches.len() && self.flushed_bytes <= self.bytes,
+            "tail cache: {} of {} batches and {} of {} bytes are flushed",
+            self.flushed,
+            self.batches.len(),
+            self.flushed_bytes,
+            self.bytes
+        );
     }
 
     /// Otherwise every partition would keep the capacity of its largest burst.

@@ -74,7 +74,9 @@ impl Outbox {
 
     /// Releases the space of bytes that have been written.
     pub fn written(&self, bytes: usize) {
-        self.bytes.set(self.bytes.get() - bytes);
+        let counted = self.bytes.get();
+        assert!(bytes <= counted, "wrote {bytes} bytes, but the outbox counts only {counted}");
+        self.bytes.set(counted - bytes);
     }
 
     /// Drops all frames and releases the space of the write in progress.

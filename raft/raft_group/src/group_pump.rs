@@ -65,7 +65,26 @@ impl Group {
         self.pin_election_timeout();
         #[cfg(simulation)]
         self.show_commit_index();
+
+        self.debug_assert_indexes_in_order();
         Ok(())
+    }
+
+    /// Checks `log start <= delivered <= committed <= last index`.
+    fn debug_assert_indexes_in_order(&self) {
+        let log = &self.raft.raft_log;
+        debug_assert!(
+            log.store.start_index() <= self.delivered
+                && (self.delivered <= log.committed || Mutant::FollowerAppliesTooMuch.is_on())
+                && log.committed <= log.last_index(),
+            "indexes of Raft group {} are out of order: log start {}, delivered {}, committed {}, \
+             last index {}",
+            self.id,
+            log.store.start_index(),
+            self.delivered,
+            log.committed,
+            log.last_index()
+        );
     }
 
     /// The WAL is durable before `durable_end`.
@@ -179,6 +198,12 @@ impl Group {
         }
 
         if let Some((index, term)) = last_entry {
+            assert!(
+                term <= self.framed.term.0,
+                "entry {index} of Raft group {} has term {term}, but the hard state has term {}",
+                self.id,
+                self.framed.term
+            );
             log.stable_entries(index, term);
         }
         #[cfg(simulation)]
