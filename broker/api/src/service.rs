@@ -63,10 +63,7 @@ pub(crate) fn identity_of(login: &server::Identity) -> Identity {
 
 impl Service for KafkaService {
     fn pipelining(&self, api_key: i16) -> Pipelining {
-        match api_key == ApiKey::Produce as i16 {
-            true => Pipelining::Overlap,
-            false => Pipelining::Barrier,
-        }
+        if api_key == ApiKey::Produce as i16 { Pipelining::Overlap } else { Pipelining::Barrier }
     }
 
     fn closed(&self, connection: &ConnectionInfo) {
@@ -88,21 +85,24 @@ impl Service for KafkaService {
     async fn call(self: Rc<Self>, connection: Rc<ConnectionInfo>, request: Request) -> Reply {
         let Request { header, body, received, permit } = request;
         self.shard.metrics.requests.add(1);
-        let row = table::row_of(header.api_key);
-        let Some(row) = row.filter(|_| protocol::is_served(header.api_key, header.api_version))
-        else {
-            if let Some(row) = row {
-                self.shard.api_metrics[row].failed(ErrorCode::UnsupportedVersion.name());
-            }
+
+        let Some(row) = table::row_of(header.api_key) else {
             return self.reject(&connection, &header);
         };
+        if !protocol::is_served(header.api_key, header.api_version) {
+            self.shard.api_metrics[row].failed(ErrorCode::UnsupportedVersion.name());
+            return self.reject(&connection, &header);
+        }
         if connection.entrance == Entrance::PeerPort && !table::is_for_controllers(header.api_key) {
             let api = table::APIS[row].name;
             return Reply::close(format!("the controller listener does not serve {api}"));
         }
-        let (shard, identity) = (self.shard.clone(), self.identity(&connection));
+
+        let shard = self.shard.clone();
+        let identity = self.identity(&connection);
         let ctx = RequestContext::new(shard, row, connection, identity, header, received);
         ctx.record_requester();
+
         if is_token_expired(&ctx) {
             let cause = "its delegation token has expired";
             return rejections::close(&ctx, ErrorCode::DelegationTokenExpired, cause);
@@ -111,6 +111,7 @@ impl Service for KafkaService {
             let cause = "its address exceeds its connection_creation_rate";
             return rejections::close(&ctx, ErrorCode::ThrottlingQuotaExceeded, cause);
         };
+
         tracing::debug!(
             target: "api::requests",
             api = table::APIS[row].name,
@@ -121,11 +122,13 @@ impl Service for KafkaService {
             peer = %ctx.connection.peer,
             "received a request"
         );
+
         let api = table::APIS[row].name;
         let reply = match ctx.meter() {
             None => named(api, pin!(table::dispatch(row, ctx, body, permit))).await,
             Some(meter) => named(api, meter.measure(table::dispatch(row, ctx, body, permit))).await,
         };
+
         self.shard.api_metrics[row].completed(received.elapsed());
         if delay.is_zero() { reply } else { reply.then_mute(delay) }
     }

@@ -85,15 +85,18 @@ where
             reading_ended: RefCell::default(),
             progress: Cell::new(false),
         };
+
         let mut buffer = ReadBuffer::holding(received, &session.account);
         let end = session.run(&mut buffer).await;
         let reason = match end {
             End::Move(to) => return session.move_to(to, buffer),
             End::Close(reason) => reason,
         };
+
         drop(buffer);
         session.end(&reason);
         session.finish_requests().await;
+
         if reason.follows_responses() {
             let Connection { shard, deadlines, transport, .. } = &session.connection;
             linger(shard, deadlines, transport).await;
@@ -134,22 +137,28 @@ where
         let mut reading = pin!(self.read_requests(buffer));
         let mut writing = pin!(self.write_responses());
         let mut reading_done = false;
+
         poll_fn(|cx| {
             self.connection.deadlines.set_waker(cx);
             self.poll_requests(cx);
+
             for _ in 0..ROUNDS_MAX {
                 if let Some(reason) = self.connection.deadlines.take_close_reason() {
                     return Poll::Ready(End::Close(reason));
                 }
+
                 self.progress.set(false);
                 if !reading_done {
                     reading_done = reading.as_mut().poll(cx).is_ready();
                 }
                 self.queue_responses();
                 self.connection.gate.charge(|| self.held_bytes());
-                if let Poll::Ready(reason) = writing.as_mut().poll(cx) {
+
+                let written = writing.as_mut().poll(cx);
+                if let Poll::Ready(reason) = written {
                     return Poll::Ready(End::Close(reason));
                 }
+
                 if !reading_done && let Some(to) = self.ready_to_move() {
                     return Poll::Ready(End::Move(to));
                 }
@@ -157,6 +166,8 @@ where
                     return Poll::Pending;
                 }
             }
+
+            // Work is left, but the shard's other tasks run first.
             cx.waker().wake_by_ref();
             Poll::Pending
         })
@@ -173,15 +184,18 @@ where
     fn ready_to_move(&self) -> Option<ShardId> {
         let Connection { shard, service, info, deadlines, gate, .. } = &self.connection;
         let to = info.destination()?;
-        if self.holds_frame.get()
+
+        let is_busy = self.holds_frame.get()
             || !self.requests.borrow().is_empty()
-            || deadlines.unsent.get() > 0
-        {
+            || deadlines.unsent.get() > 0;
+        if is_busy {
             return None;
         }
+
         if gate.is_open() && !shard.is_stopping() && service.may_move() {
             return Some(to);
         }
+
         info.cancel_move();
         self.progress.set(true);
         None
@@ -192,12 +206,15 @@ where
         let Session { connection, account, .. } = self;
         let Connection { shard, service, info, deadlines, transport, gate, admission, .. } =
             connection;
+
         let mut received = buffer.take_copy(&shard.pool, &account);
         if Mutant::MoveDropsReceivedBytes.is_on() {
             received.clear();
         }
+
         account.stop_reading();
         shard.leave(info.id);
+
         match transport.detach() {
             Ok(transport) => {
                 debug!(peer = %info.peer, listener = %info.listener, %to, "moved to another shard");
@@ -245,6 +262,7 @@ where
         if self.requests.borrow().running() == 0 {
             return;
         }
+
         let is_new = self.renew_request_waker(cx);
         if was_woken || is_new {
             let waker = self.request_waker.borrow();
@@ -260,6 +278,7 @@ where
         while let Some(reply) = requests.pop() {
             self.progress.set(true);
             self.mute(reply.mute);
+
             let bytes = self.responses.borrow_mut().push(reply.outcome);
             if bytes > 0 && deadlines.unsent.get() == 0 {
                 deadlines.record_write(Instant::recent());
@@ -267,6 +286,7 @@ where
             deadlines.unsent.set(deadlines.unsent.get() + bytes);
             shard.counters.unsent_bytes.add(bytes);
         }
+
         self.count_requests(requests.running());
     }
 
@@ -280,7 +300,8 @@ where
     fn count_requests(&self, running: usize) {
         let Connection { shard, deadlines, .. } = &self.connection;
         shard.counters.calls_in_flight.add(running);
-        shard.counters.calls_in_flight.subtract(deadlines.requests.replace(running));
+        let previous = deadlines.requests.replace(running);
+        shard.counters.calls_in_flight.subtract(previous);
     }
 
     fn count_sent(&self, bytes: usize) {
@@ -298,21 +319,24 @@ where
             if let Err(reason) = poll_fn(|_| self.poll_responses()).await {
                 return reason;
             }
-            let (queued, early) = (&self.responses, shard.options.detaches_early);
+
+            let queued = &self.responses;
+            let early = shard.options.detaches_early;
             let bytes = queued.borrow_mut().take_batch(&mut batch);
             let write = pin!(write_batch(transport, deadlines, queued, &mut batch, early));
-            let written = match deadlines.unsent.get() >= BULK_BYTES_MIN {
-                true => deferred(write).await,
-                false => write.await,
-            };
+
+            let is_bulk = deadlines.unsent.get() >= BULK_BYTES_MIN;
+            let written = if is_bulk { deferred(write).await } else { write.await };
             match written {
                 Ok(Some(blocked)) => self.connection.info.record_blocked_write(blocked),
                 Ok(None) => {}
                 Err(error) => return error.into(),
             }
+
             self.count_sent(bytes);
             shard.counters.bytes_out.add(bytes);
             self.connection.info.activity.borrow_mut().record_sent(bytes, deadlines.active.get());
+
             if deadlines.unsent.get() > 0 {
                 deadlines.record_write(Instant::now());
                 // The client may read as fast as this writes.
@@ -331,27 +355,34 @@ where
         if let Some(reason) = responses.end() {
             return Poll::Ready(Err(CloseReason::Service(reason.clone())));
         }
-        if self.requests.borrow().is_empty()
-            && let Some(reason) = self.reading_ended.borrow_mut().take()
-        {
-            return Poll::Ready(Err(reason));
+
+        // Started requests get their responses even if reading has ended.
+        if !self.requests.borrow().is_empty() {
+            return Poll::Pending;
         }
-        Poll::Pending
+
+        let reading_ended = self.reading_ended.borrow_mut().take();
+        match reading_ended {
+            Some(reason) => Poll::Ready(Err(reason)),
+            None => Poll::Pending,
+        }
     }
 
     fn end(&self, reason: &CloseReason) {
         let Connection { shard, info, transport, .. } = &self.connection;
         self.end_reading();
-        match reason.follows_responses() {
-            true => transport.end_writing(),
-            false => transport.shut_down(),
+        if reason.follows_responses() {
+            transport.end_writing();
+        } else {
+            transport.shut_down();
         }
+
         shard.counters.count_closed(reason);
-        match reason {
-            _ if reason.is_client_mistake() && shard.may_log() => {
-                warn!(peer = %info.peer, listener = %info.listener, "closed: {reason}");
-            }
-            _ => debug!(peer = %info.peer, listener = %info.listener, "closed: {reason}"),
+        let warns = reason.is_client_mistake() && shard.may_log();
+        if warns {
+            warn!(peer = %info.peer, listener = %info.listener, "closed: {reason}");
+        } else {
+            debug!(peer = %info.peer, listener = %info.listener, "closed: {reason}");
         }
     }
 
@@ -360,17 +391,17 @@ where
         let Connection { shard, deadlines, .. } = &self.connection;
         drop(self.responses.take());
         self.count_sent(deadlines.unsent.get());
+
         poll_fn(|cx| {
             deadlines.set_waker(cx);
             self.poll_requests(cx);
+
             let running = self.requests.borrow().running();
             self.count_requests(running);
-            match running == 0 || shard.is_abandoned() {
-                true => Poll::Ready(()),
-                false => Poll::Pending,
-            }
+            if running == 0 || shard.is_abandoned() { Poll::Ready(()) } else { Poll::Pending }
         })
         .await;
+
         self.count_requests(0);
     }
 

@@ -98,10 +98,12 @@ impl<F: Future<Output = Reply>> RequestQueue<F> {
     pub fn start(&mut self, request: F, pipelining: Pipelining, cx: &mut Context<'_>) {
         assert!(self.may_start(pipelining), "{} requests in progress", self.requests.len());
         self.pipelining = pipelining;
+
         let mut slot = self.slots.take();
         slot.set(Some(request));
         let mut request = PendingRequest::Running(slot);
         self.running += 1;
+
         Self::poll_request(&mut request, &self.slots, &mut self.running, cx);
         self.requests.push_back(request);
     }
@@ -124,12 +126,12 @@ impl<F: Future<Output = Reply>> RequestQueue<F> {
         if Mutant::AnswersOutOfOrder.is_on() {
             let ready =
                 |request: &PendingRequest<F>| matches!(request, PendingRequest::Completed(_));
-            self.requests
-                .iter()
-                .position(ready)
-                .into_iter()
-                .for_each(|at| self.requests.swap(0, at));
+            let first_ready = self.requests.iter().position(ready);
+            if let Some(at) = first_ready {
+                self.requests.swap(0, at);
+            }
         }
+
         match self.requests.pop_front()? {
             PendingRequest::Completed(reply) => Some(reply),
             running => {
@@ -152,9 +154,9 @@ impl<F: Future<Output = Reply>> RequestQueue<F> {
         let Poll::Ready(reply) = future.poll(cx) else {
             return;
         };
-        if let PendingRequest::Running(slot) =
-            std::mem::replace(request, PendingRequest::Completed(reply))
-        {
+
+        let previous = std::mem::replace(request, PendingRequest::Completed(reply));
+        if let PendingRequest::Running(slot) = previous {
             slots.put(slot);
         }
         *running -= 1;

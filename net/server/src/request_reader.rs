@@ -53,14 +53,15 @@ where
 {
     /// Sets `reading_ended` when it ends; started requests still get responses.
     pub async fn read_requests(&self, buffer: &mut ReadBuffer) {
-        let mut begun = self.connection.gate.begin(&self.connection.transport).await.err();
+        let mut begin_error = self.connection.gate.begin(&self.connection.transport).await.err();
         let reason = loop {
-            if let Some(reason) = begun.take() {
+            if let Some(reason) = begin_error.take() {
                 break reason;
             }
             if let Err(reason) = self.start_requests(buffer).await {
                 break reason;
             }
+
             self.end_round().await;
             match self.receive(buffer).await {
                 Ok(0) => break CloseReason::Client,
@@ -68,6 +69,7 @@ where
                 Err(reason) => break reason,
             }
         };
+
         buffer.clear(&self.connection.shard.pool, &self.account);
         self.end_reading();
         *self.reading_ended.borrow_mut() = Some(reason);
@@ -79,26 +81,31 @@ where
         let Connection { shard, deadlines, gate, info, .. } = &self.connection;
         let received = deadlines.active.get();
         let mut started = 0;
+
         loop {
-            if info.destination().is_some()
+            let waits_for_move = info.destination().is_some()
                 && buffer.partial_bytes() > 0
-                && !self.account.has_reservation()
-            {
+                && !self.account.has_reservation();
+            if waits_for_move {
                 Box::pin(self.wait_for_move()).await;
             }
+
             let Some(frame) = buffer.split(&gate.splitter(), &shard.pool, &self.account)? else {
                 break;
             };
             deadlines.partial_frame.set(None);
+
             self.holds_frame.set(true);
             self.start_request(frame.freeze(), received).await?;
             self.holds_frame.set(false);
+
             started += 1;
             if started % REQUESTS_PER_ROUND_MAX == 0 {
                 self.end_round().await;
             }
             yield_if_needed().await;
         }
+
         if started > 0 {
             // Requests that were read together share the waits of the earlier ones.
             info.activity.borrow_mut().waits = ConnectionWaits::default();
@@ -114,6 +121,7 @@ where
         deadlines.partial_frame.set(None);
         let is_wanted = || info.destination().is_some() && !shard.is_stopping();
         let pending_if = |waits| if waits { Poll::Pending } else { Poll::Ready(()) };
+
         poll_fn(|_| pending_if(is_wanted() && !self.requests.borrow().is_empty())).await;
         let _ = timeout(MOVE_FLUSH_MAX, poll_fn(|_| pending_if(is_wanted()))).await;
         info.cancel_move();
@@ -121,34 +129,42 @@ where
 
     async fn start_request(&self, frame: Bytes, received: Instant) -> Result<(), CloseReason> {
         let Connection { shard, service, start, info, gate, .. } = &self.connection;
-        if info.local_user.is_some() && self.accept_shared_memory(&frame) {
-            drop(self.account.issue_permit(frame.len() + LENGTH_BYTES));
-            return Ok(());
+        if info.local_user.is_some() {
+            let is_accepted = self.accept_shared_memory(&frame);
+            if is_accepted {
+                drop(self.account.issue_permit(frame.len() + LENGTH_BYTES));
+                return Ok(());
+            }
         }
+
         let request_bytes = frame.len() + LENGTH_BYTES;
         let api_key = frame.first_chunk().map(|api_key| i16::from_be_bytes(*api_key));
         if gate.intercepts(api_key, received) {
             return Box::pin(self.log_in(frame)).await;
         }
+
         let pipelining = api_key.map_or(Pipelining::Barrier, |api_key| service.pipelining(api_key));
         let may_wait_long = pipelining == Pipelining::Barrier;
-        let mut body = match may_wait_long && frame.len() <= COPIED_REQUEST_BYTES_MAX {
-            true => Bytes::copy_from_slice(&frame),
-            false => frame,
-        };
+        let is_copied = may_wait_long && frame.len() <= COPIED_REQUEST_BYTES_MAX;
+        let mut body = if is_copied { Bytes::copy_from_slice(&frame) } else { frame };
         let header = RequestHeader::parse(&mut body)?;
+
         self.may_start(pipelining).await;
+
         let overhead = shard.options.request_overhead_bytes;
         self.account.charge(overhead);
         let permit = self.account.issue_permit(request_bytes + overhead);
         let mut request = Some(Request { header, body, received, permit });
+
         shard.counters.requests.add(1);
         info.activity.borrow_mut().record_request(request_bytes, received);
+
         poll_fn(|cx| {
             // Created here, because every idle connection would have room for a future that is
             // alive across an await.
             let request = request.take().expect("polled once");
             let future = start(Rc::clone(service), Rc::clone(info), request);
+
             self.renew_request_waker(cx);
             let waker = self.request_waker.borrow();
             let waker = waker.as_ref().expect("just renewed").waker();
@@ -157,6 +173,7 @@ where
             Poll::Ready(())
         })
         .await;
+
         self.queue_responses();
         Ok(())
     }
@@ -212,11 +229,16 @@ where
     async fn may_start(&self, pipelining: Pipelining) {
         loop {
             self.wait_for_room(pipelining).await;
-            // A frame that was admitted before the mute would keep its memory from other clients.
+
             let muted_until = self.connection.info.activity.borrow().muted_until;
-            let Some(until) = muted_until.filter(|_| !self.account.has_reservation()) else {
+            let Some(until) = muted_until else {
                 return;
             };
+            // A frame that was admitted before the mute would keep its memory from other clients.
+            if self.account.has_reservation() {
+                return;
+            }
+
             // Boxed to keep the future of every connection small.
             Box::pin(self.wait_out_mute(until)).await;
         }
@@ -244,8 +266,10 @@ where
 
     /// Ends the mute at `until`. Returns earlier if it is lifted or extended.
     async fn wait_out_mute(&self, until: Instant) {
-        let (activity, mut timer) = (&self.connection.info.activity, pin!(sleep_until(until)));
+        let activity = &self.connection.info.activity;
+        let mut timer = pin!(sleep_until(until));
         let began = Instant::recent();
+
         poll_fn(|cx| {
             if activity.borrow().muted_until == Some(until) {
                 ready!(timer.as_mut().poll(cx));
@@ -254,6 +278,7 @@ where
             Poll::Ready(())
         })
         .await;
+
         activity.borrow_mut().waits.quota_ns += nanos_since(began);
     }
 
@@ -273,7 +298,8 @@ where
         if let Some(capacity) = buffer.wanted_capacity(&gate.splitter())? {
             if capacity > SMALL_BYTES_MAX {
                 deadlines.partial_frame.set(None);
-                if self.is_held_back() || !self.account.try_reserve(capacity) {
+                let is_reserved = !self.is_held_back() && self.account.try_reserve(capacity);
+                if !is_reserved {
                     buffer.unpin_chunk();
                     // Boxed to keep the future of every connection small.
                     Box::pin(self.wait_for_admission(capacity)).await?;
@@ -281,10 +307,13 @@ where
             }
             buffer.allocate(capacity, &shard.pool, &self.account);
         }
-        let (present, missing) = (buffer.partial_bytes(), buffer.missing_bytes(&gate.splitter())?);
+
+        let present = buffer.partial_bytes();
+        let missing = buffer.missing_bytes(&gate.splitter())?;
         if present > 0 {
             deadlines.record_partial_frame(present, present + missing);
         }
+
         transport.gather(missing).await;
         let count = poll_fn(|cx| {
             if shard.is_stopping() {
@@ -295,6 +324,7 @@ where
             Poll::Ready(Ok(count))
         })
         .await?;
+
         deadlines.active.set(Instant::now());
         shard.counters.bytes_in.add(count);
         Ok(count)
@@ -314,11 +344,15 @@ where
             true => Poll::Ready(Ok(())),
             false => Poll::Pending,
         };
+
         let mut may_start = pin!(self.may_start(Pipelining::Overlap));
         poll_fn(|cx| unless_stopping(may_start.as_mut().poll(cx).is_ready())).await?;
-        if self.account.try_reserve(bytes) {
+
+        let is_reserved = self.account.try_reserve(bytes);
+        if is_reserved {
             return Ok(());
         }
+
         let wait = self.account.wait(bytes, deadlines, Instant::now().since_origin());
         poll_fn(|_| unless_stopping(wait.is_admitted())).await
     }
@@ -326,12 +360,15 @@ where
     /// Yields to the writing half and the running requests.
     async fn end_round(&self) {
         let mut ended = false;
-        poll_fn(|_| match std::mem::replace(&mut ended, true) {
-            true => Poll::Ready(()),
-            false => {
-                self.progress.set(true);
-                Poll::Pending
+        poll_fn(|_| {
+            if ended {
+                return Poll::Ready(());
             }
+
+            // No waker is needed: `progress` makes the connection's task run another round.
+            ended = true;
+            self.progress.set(true);
+            Poll::Pending
         })
         .await;
     }

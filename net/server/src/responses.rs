@@ -27,6 +27,7 @@ impl ResponseQueue {
         if self.end.is_some() {
             return 0;
         }
+
         match outcome {
             Outcome::Frame(frame) => {
                 let bytes = frame.len();
@@ -78,18 +79,20 @@ impl ResponseQueue {
             let Some(segment) = self.segments.front_mut() else {
                 break;
             };
+
             let room = WRITE_BYTES_MAX - bytes;
-            let part = match segment.len() > room {
-                true => segment.split_to(room),
-                false => {
-                    let whole = std::mem::take(segment);
-                    self.pop_front();
-                    whole
-                }
+            let part = if segment.len() > room {
+                segment.split_to(room)
+            } else {
+                let whole = std::mem::take(segment);
+                self.pop_front();
+                whole
             };
+
             bytes += part.len();
             batch.push(part);
         }
+
         if self.segments.is_empty() {
             self.segments.shrink_to(16);
         }

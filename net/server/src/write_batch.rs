@@ -29,9 +29,12 @@ impl StallWatch<'_> {
         if write.is_ready() {
             return write.map(Some);
         }
+
         self.blocked.get_or_insert_with(Instant::now);
-        let detaches = self.deadlines.stalled.take() | std::mem::take(&mut self.detaches_early);
-        if detaches { Poll::Ready(None) } else { Poll::Pending }
+
+        let has_stalled = self.deadlines.stalled.take();
+        let detaches_early = std::mem::take(&mut self.detaches_early);
+        if has_stalled || detaches_early { Poll::Ready(None) } else { Poll::Pending }
     }
 }
 
@@ -43,7 +46,9 @@ pub async fn write_batch(
     batch: &mut Vec<Bytes>,
     detaches_early: bool,
 ) -> io::Result<Option<Instant>> {
-    let (mut watch, mut is_detached) = (StallWatch::new(deadlines, detaches_early), false);
+    let mut watch = StallWatch::new(deadlines, detaches_early);
+    let mut is_detached = false;
+
     loop {
         let written = {
             let mut writing = pin!(stream.write_all(batch));
@@ -52,8 +57,13 @@ pub async fn write_batch(
         if let Some(written) = written {
             return written.map(|()| watch.blocked);
         }
-        if !std::mem::replace(&mut is_detached, true) {
-            batch.iter_mut().for_each(|part| *part = Bytes::copy_from_slice(part));
+
+        // The batch is copied only once, but more responses may be queued before the next stall.
+        if !is_detached {
+            is_detached = true;
+            for part in batch.iter_mut() {
+                *part = Bytes::copy_from_slice(part);
+            }
         }
         detach(queued).await;
     }

@@ -62,10 +62,13 @@ pub async fn handle(ctx: RequestContext, body: Bytes, mut permit: MemoryPermit) 
         // Boxed to keep the future of every produce small.
         return Box::pin(super::topic_copy::append::handle(ctx, request)).await;
     }
+
     let transaction = transaction_of(&ctx, &request);
-    let (mut outcomes, parts) = plan(&ctx, &request, transaction.as_ref().err().copied());
+    let rejected = transaction.as_ref().err().copied();
+    let (mut outcomes, parts) = plan(&ctx, &request, rejected);
     ctx.record_traffic(&parts);
     permit.grow(outcomes.len() * PARTITION_BYTES);
+
     let wait = request.acks != 0;
     let timeout = wait.then(|| Duration::from_millis(request.timeout_ms.max(0) as u64));
     let origin = Origin::Client {
@@ -80,12 +83,15 @@ pub async fn handle(ctx: RequestContext, body: Bytes, mut permit: MemoryPermit) 
         }
         _ => ctx.append(parts, origin, timeout).await,
     };
+
     for (slot, result) in results {
         outcomes[slot as usize] = Outcome::Done(result);
     }
+
     if outcomes.len() > SLICED_PARTITIONS_MIN {
         runtime::task::yield_if_slice_used().await;
     }
+
     let metrics = ctx.metrics();
     metrics.produce_requests.add(1);
     let failures = outcomes.iter().filter_map(failure).count();
@@ -94,14 +100,17 @@ pub async fn handle(ctx: RequestContext, body: Bytes, mut permit: MemoryPermit) 
         report_failures(&ctx, &request, &outcomes);
     }
     metrics.produce_latency.record(ctx.received.elapsed());
+
     let throttle_ms = ctx.charge(QuotaKind::ProducerByteRate, request_bytes);
     if throttle_ms > 0 {
         record_throttle(&ctx, &request, throttle_ms);
     }
+
     if wait {
         let response = write_response(&ctx, &request, &outcomes, throttle_ms);
         return ctx.throttled(Reply::frame(response), throttle_ms);
     }
+
     match outcomes.iter().find_map(failure) {
         Some(code) => Reply::close(format!("a produce without acknowledgement failed: {code}")),
         None => ctx.throttled(Reply::nothing(), throttle_ms),
@@ -132,7 +141,9 @@ fn failure(outcome: &Outcome) -> Option<ErrorCode> {
 }
 
 fn report_failures(ctx: &RequestContext, request: &ProduceRequestView, outcomes: &[Outcome]) {
-    let (mut rejections, mut outcomes) = (Rejections::of(ctx), outcomes.iter());
+    let mut rejections = Rejections::of(ctx);
+    let mut outcomes = outcomes.iter();
+
     for topic in request.topics() {
         for (partition, outcome) in topic.partitions().zip(&mut outcomes) {
             rejections.note(failure(outcome).unwrap_or(ErrorCode::None), || {
@@ -155,6 +166,8 @@ fn invalid_acks_error(records: &[u8], api_version: i16) -> ErrorCode {
     }
 }
 
+/// Returns an outcome for each partition of the request, and the parts to append. A part's slot is
+/// the position of its outcome. `rejected` is an error that applies to every partition.
 fn plan(
     ctx: &RequestContext,
     request: &ProduceRequestView,
@@ -164,6 +177,7 @@ fn plan(
     let mut outcomes = Vec::with_capacity(request.partition_count());
     let mut parts = ByShard::default();
     let mut named = Named::default();
+
     for topic in request.topics() {
         let found = find_topic(&view, ctx, topic.name, topic.topic_id);
         for partition in topic.partitions() {
@@ -173,11 +187,16 @@ fn plan(
                 (None, Err(code)) => Err(*code),
                 (None, Ok(topic)) => ctx.locate(topic, partition.index),
             };
+
             let records = partition.records.unwrap_or_default();
-            let at = || match request.version() >= IDS_FROM {
-                true => ctx.retries().unplaced(topic.topic_id.as_bytes(), partition.index),
-                false => ctx.retries().unplaced(topic.name, partition.index),
+            let at = || {
+                if request.version() >= IDS_FROM {
+                    ctx.retries().unplaced(topic.topic_id.as_bytes(), partition.index)
+                } else {
+                    ctx.retries().unplaced(topic.name, partition.index)
+                }
             };
+
             let outcome = match located {
                 Err(code) => {
                     if code.is_retriable() {
@@ -189,21 +208,22 @@ fn plan(
                 Ok(_) if !(-1..=1).contains(&request.acks) => {
                     Outcome::Rejected(invalid_acks_error(&records, ctx.version()))
                 }
-                Ok(located) if named.again(located.id) => {
-                    Outcome::Rejected(ErrorCode::InvalidRequest)
-                }
                 Ok(located) => {
-                    let missing = ctx.retries().take_unplaced(at, &records);
-                    parts.push(
-                        located,
-                        AppendPart { slot, partition: located.id, records, missing },
-                    );
-                    Outcome::Sent
+                    let is_repeated = named.again(located.id);
+                    if is_repeated {
+                        Outcome::Rejected(ErrorCode::InvalidRequest)
+                    } else {
+                        let missing = ctx.retries().take_unplaced(at, &records);
+                        let part = AppendPart { slot, partition: located.id, records, missing };
+                        parts.push(located, part);
+                        Outcome::Sent
+                    }
                 }
             };
             outcomes.push(outcome);
         }
     }
+
     (outcomes, parts)
 }
 
@@ -215,6 +235,7 @@ struct Named {
 }
 
 impl Named {
+    /// Adds `id`, and returns whether the request has named it before.
     fn again(&mut self, id: PartitionId) -> bool {
         match self.first {
             None => {
@@ -240,14 +261,17 @@ fn transaction_of<'a>(
     let mut producers =
         headers.filter(BatchHeader::is_transactional).map(|it| (it.producer_id, it.producer_epoch));
     let Some(first) = producers.next() else { return Ok(None) };
+
     // As in `KafkaApis.handleProduceRequest`: transactional records need an authorized id.
     let id =
         request.transactional_id().and_then(|id| ctx.transactional_id(Operation::Write, id).ok());
     let id = id.ok_or(ErrorCode::TransactionalIdAuthorizationFailed)?;
-    match producers.all(|producer| producer == first) {
-        true => Ok(Some((id, first))),
-        false => Err(ErrorCode::InvalidProducerIdMapping),
+
+    let has_one_producer = producers.all(|producer| producer == first);
+    if !has_one_producer {
+        return Err(ErrorCode::InvalidProducerIdMapping);
     }
+    Ok(Some((id, first)))
 }
 
 fn find_topic<'a>(
@@ -277,6 +301,7 @@ fn write_response(
     let view = ctx.metadata();
     let mut hints = LeaderHints::new(&view);
     let mut record_errors_left = record::RECORD_ERRORS_MAX;
+
     for topic in request.topics() {
         writer.topic(topic.name, topic.topic_id, topic.partition_count());
         for partition in topic.partitions() {
@@ -288,6 +313,7 @@ fn write_response(
             write_partition(&mut writer, partition.index, outcome, leader, &mut record_errors_left);
         }
     }
+
     writer.finish(throttle_ms, &hints.endpoints())
 }
 
@@ -312,10 +338,12 @@ fn write_partition(
         }
         Outcome::Sent => unreachable!("a shard returns a result for every part"),
     };
+
     let log_start_offset = log_start_offset.0;
     let failure = PartitionOutcome::failure(index, error.code());
     let failure = PartitionOutcome { log_start_offset, current_leader, ..failure };
-    if matches!(
+
+    let is_code_misleading = matches!(
         error,
         AppendError::TooManyProducers
             | AppendError::ReadOnly
@@ -324,20 +352,24 @@ fn write_partition(
             | AppendError::Unverified(
                 VerifyError::Unavailable | VerifyError::NotInTransaction { is_abortable: false }
             )
-    ) {
-        // The error code alone would be misleading.
+    );
+    if is_code_misleading {
         let message = error.to_string();
         return writer.partition(&PartitionOutcome { error_message: Some(&message), ..failure });
     }
+
     if let AppendError::ConditionFailed { log_end_offset } = *error {
         return writer.partition(&PartitionOutcome { base_offset: log_end_offset, ..failure });
     }
+
     if let AppendError::InvalidRecord { index: batch_index, .. } = *error {
         let message = error.to_string();
         let entry = RecordErrorEntry { batch_index, message: Some(message.clone()) };
-        let (record_errors, error_message) = (&[entry][..], Some(message.as_str()));
+        let record_errors = &[entry][..];
+        let error_message = Some(message.as_str());
         return writer.partition(&PartitionOutcome { record_errors, error_message, ..failure });
     }
+
     let AppendError::Batch(rejection) = error else {
         return writer.partition(&failure);
     };
@@ -348,6 +380,7 @@ fn write_partition(
     let reported = rejection.record_errors().iter().take(*record_errors_left);
     let record_errors: Vec<_> = reported.map(entry).collect();
     *record_errors_left -= record_errors.len();
+
     let message = rejection.error_message();
     writer.partition(&PartitionOutcome {
         record_errors: &record_errors,

@@ -72,6 +72,7 @@ impl RequestContext {
                 None => Vec::new(),
             };
         }
+
         let calls = parts.into_iter().map(|(to, parts)| self.append_on(to, parts, origin, timeout));
         join_all(calls).await.concat()
     }
@@ -86,6 +87,7 @@ impl RequestContext {
         let stopwatch = self.stopwatch(&parts);
         let here = &self.shard.replicas.appender;
         let times = AppendTimes::default();
+
         let responses = if to == self.shard.id {
             here.append_timed(parts, origin, timeout, Some(&times)).await
         } else {
@@ -98,6 +100,7 @@ impl RequestContext {
             };
             self.shard.on(to, append).await
         };
+
         stopwatch.stop(here, &times, &responses);
         responses
     }

@@ -60,7 +60,12 @@ impl RequestContext {
         index: i32,
     ) -> Result<Authorized<Partition>, ErrorCode> {
         let partition = topic.partition(index).ok_or(ErrorCode::UnknownTopicOrPartition)?;
-        if self.redirects(&partition) { Err(ErrorCode::NotLeaderOrFollower) } else { Ok(partition) }
+
+        let is_redirected = self.redirects(&partition);
+        if is_redirected {
+            return Err(ErrorCode::NotLeaderOrFollower);
+        }
+        Ok(partition)
     }
 
     /// Counts a request that writes or reads `parts`, and moves the connection if that is due.
@@ -69,12 +74,19 @@ impl RequestContext {
         if shard.count == 1 || parts.0.is_empty() {
             return;
         }
-        if parts.0.iter().any(|(owner, _)| *owner != shard.id) {
+
+        let crosses_shards = parts.0.iter().any(|(owner, _)| *owner != shard.id);
+        if crosses_shards {
             shard.metrics.cross_shard_requests.add(1);
         }
-        if connection.entrance != Entrance::SharedPort || !shard.node.config.moves_connections {
+
+        let may_move =
+            connection.entrance == Entrance::SharedPort && shard.node.config.moves_connections;
+        if !may_move {
             return;
         }
+
+        // The request's owner is the shard with more than half of its parts, if there is one.
         let total: usize = parts.0.iter().map(|(_, parts)| parts.len()).sum();
         let owner = parts.0.iter().find(|(_, parts)| 2 * parts.len() > total).map(|it| it.0);
         let busy = |of: ShardId| {
@@ -83,6 +95,7 @@ impl RequestContext {
         };
         let is_slow = connection.read_pace() == ReadPace::Slow;
         let traffic = Traffic { here: shard.id, owner, is_slow };
+
         // Not the time of receipt: a fetch is counted after its wait.
         let now = runtime::time::Instant::now();
         connection.update_affinity(|it| shard.move_policy.record(it, traffic, now, busy));

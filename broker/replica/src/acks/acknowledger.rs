@@ -66,6 +66,7 @@ impl Acknowledger {
         if !self.membership.is_member() || (least <= 1 && !memory) {
             return Ok(None);
         }
+
         let image = self.images.current();
         let Some(view) = image.groups.get(&group) else { return Ok(None) };
         let least = view.voters.len().min(least);
@@ -73,14 +74,20 @@ impl Acknowledger {
         if least > 1 && in_sync() < least {
             return Err(AppendError::NotEnoughReplicas);
         }
+
         let majority = view.voters.len() / 2 + 1;
-        Ok(match memory {
-            _ if least > majority && !Mutant::MinInSyncNotWaitedFor.is_on() => {
-                Some(ReplicaAcks::Durable(least))
-            }
-            true if view.voters.len() > 1 => Some(ReplicaAcks::Held),
-            _ => None,
-        })
+        let mut exceeds_majority = least > majority;
+        if Mutant::MinInSyncNotWaitedFor.is_on() {
+            exceeds_majority = false;
+        }
+
+        if exceeds_majority {
+            Ok(Some(ReplicaAcks::Durable(least)))
+        } else if memory && view.voters.len() > 1 {
+            Ok(Some(ReplicaAcks::Held))
+        } else {
+            Ok(None)
+        }
     }
 
     pub(crate) fn wait_replica_acks(
@@ -92,7 +99,7 @@ impl Acknowledger {
     ) {
         let ticket = || ProduceTicket::take(join);
         let waits = self.waiters.borrow_mut().wait(group, replica_acks, index, ticket);
-        if let (true, ReplicaAcks::Durable(voters)) = (waits, replica_acks) {
+        if waits && let ReplicaAcks::Durable(voters) = replica_acks {
             self.raft.request_replica_acks(group, RaftIndex(index), voters);
         }
     }
@@ -110,7 +117,9 @@ impl Acknowledger {
     /// Waits until all tickets of `join` are completed, or for `time_limit`.
     pub(crate) async fn wait(&self, join: &Rc<ProduceJoin>, time_limit: Duration) {
         self.timeouts.watch(join, time_limit);
-        if !join.done().await {
+
+        let is_complete = join.done().await;
+        if !is_complete {
             self.forget_expired();
         }
     }
@@ -145,21 +154,31 @@ impl Acknowledger {
         if partition.incarnation != incarnation {
             return Some(AppendError::NotLeader);
         }
+
         let Appended { base_offset, last_offset, .. } = appended;
         assert!(base_offset <= last_offset, "a batch spans {base_offset:?} to {last_offset:?}");
+
         let state = partition.state.borrow();
         let committed = state.has_committed(leadership_generation, appended.last_offset.0);
         let leads = state.leadership_generation() == leadership_generation;
         let has = |(group, replica_acks, index)| {
             leads && self.waiters.borrow().has(group, replica_acks, index)
         };
+        let has_acks = replica_acks.is_some_and(has);
+
+        // `Durable` is required in addition to the commit; `Held` is enough without it.
         let asks_for_more = matches!(replica_acks, Some((_, ReplicaAcks::Durable(_), _)));
-        match replica_acks.is_some_and(has) {
-            true if committed || !asks_for_more => None,
-            false if committed && !asks_for_more => None,
-            _ if !leads => Some(AppendError::NotLeader),
-            false if committed => Some(AppendError::NotEnoughReplicasAfterAppend),
-            _ => Some(AppendError::TimedOut),
+        let is_acknowledged =
+            if asks_for_more { committed && has_acks } else { committed || has_acks };
+
+        if is_acknowledged {
+            None
+        } else if !leads {
+            Some(AppendError::NotLeader)
+        } else if committed {
+            Some(AppendError::NotEnoughReplicasAfterAppend)
+        } else {
+            Some(AppendError::TimedOut)
         }
     }
 }

@@ -33,12 +33,17 @@ impl ProduceTimeouts {
     /// Expires `join` if it is still open after the timeout.
     pub fn watch(&self, join: &Rc<ProduceJoin>, time_limit: Duration) {
         let mut waiting = self.waiting.borrow_mut();
+        // Only the sweep leaves the list empty, and it ends when it does.
         let asleep = waiting.is_empty();
+
         while waiting.front().is_some_and(|(_, join)| join.strong_count() == 0) {
             waiting.pop_front();
         }
-        waiting.push_back((Instant::recent() + time_limit, Rc::downgrade(join)));
+
+        let deadline = Instant::recent() + time_limit;
+        waiting.push_back((deadline, Rc::downgrade(join)));
         drop(waiting);
+
         if asleep {
             let waiting = self.waiting.clone();
             task::spawn(Class::Background, run_sweep_loop(waiting)).detach();

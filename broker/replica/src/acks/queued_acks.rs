@@ -41,25 +41,41 @@ impl QueuedAcks {
         join: &Rc<ProduceJoin>,
     ) {
         let Some((group, acks, PENDING_INDEX)) = appended.proposal.replica_acks else { return };
-        let key @ (_, generation, last_offset) = key_of(partition.id, appended);
+        let key = key_of(partition.id, appended);
+        let (_, generation, last_offset) = key;
+
         let commit = ProduceJoin::new();
         if partition.state().high_watermark() <= last_offset {
-            partition.waiters.borrow_mut().wait_commit(last_offset, ProduceTicket::take(&commit));
+            let ticket = ProduceTicket::take(&commit);
+            partition.waiters.borrow_mut().wait_commit(last_offset, ticket);
         }
-        let (ticket, index) = (ProduceTicket::take(join), Rc::new(Cell::new(PENDING_INDEX)));
-        let (acknowledger, backlog) = (acknowledger.clone(), backlog.clone());
-        let (partition, join, found) = (partition.clone(), join.clone(), index.clone());
+
+        let ticket = ProduceTicket::take(join);
+        let index = Rc::new(Cell::new(PENDING_INDEX));
+
+        let acknowledger = acknowledger.clone();
+        let backlog = backlog.clone();
+        let partition = partition.clone();
+        let join = join.clone();
+        let found = index.clone();
         let wait = async move {
             commit.done().await;
+
             let is_committed = partition.state().leadership_generation() == generation
                 && last_offset < partition.state().high_watermark();
-            if let Some(applied) = backlog.applied(group).filter(|_| is_committed) {
+            if let Some(applied) = backlog.applied(group)
+                && is_committed
+            {
                 found.set(applied.0);
                 acknowledger.wait_replica_acks(group, acks, applied.0, &join);
             }
+
+            // Dropped last, so that `join` stays open between the two waits.
             drop(ticket);
         };
-        let part = QueuedPart { index, _wait: task::spawn(Class::Latency, wait) };
+
+        let task = task::spawn(Class::Latency, wait);
+        let part = QueuedPart { index, _wait: task };
         self.0.borrow_mut().insert(key, part);
     }
 

@@ -140,8 +140,10 @@ impl Appender {
         mut time_limit: Option<Duration>,
         times: Option<&AppendTimes>,
     ) -> Vec<AppendResponse> {
-        let (join, queued) = (&ProduceJoin::new(), QueuedAcks::default());
-        let (now_ms, producer_clock_ms) = (wall_clock_ms(), self.producers.clock_ms());
+        let join = &ProduceJoin::new();
+        let queued = QueuedAcks::default();
+        let now_ms = wall_clock_ms();
+        let producer_clock_ms = self.producers.clock_ms();
         let request = Request {
             origin,
             source_of: &source_of,
@@ -151,22 +153,29 @@ impl Appender {
             queued,
             times,
         };
+
         let mut responses = Vec::with_capacity(parts.len());
         let mut waiting = Vec::new();
-        let (began, mut is_late) = ((parts.len() > 1).then(Instant::now), false);
+        let began = (parts.len() > 1).then(Instant::now);
+        let mut is_late = false;
         for part in &parts {
             is_late |= began.is_some_and(|began| began.elapsed() > TIME_SLICE_MAX);
             let response = if is_late { None } else { self.append_now(part, &request) };
-            let response = response.unwrap_or_else(|| {
-                waiting.push(responses.len());
-                Err(AppendError::TimedOut.into()) // replaced below
-            });
+            let response = match response {
+                Some(response) => response,
+                None => {
+                    waiting.push(responses.len());
+                    Err(AppendError::TimedOut.into()) // replaced below
+                }
+            };
             responses.push((part.slot, response));
         }
+
         if !waiting.is_empty() {
-            let (queued, limit) = (Instant::now(), time_limit.unwrap_or(ROOM_WAIT_DEFAULT));
-            let queue =
-                WaitingParts::new(self, &parts, &request, limit.max(ROOM_WAIT_MIN), is_late);
+            let queued_at = Instant::now();
+            let room_wait = time_limit.unwrap_or(ROOM_WAIT_DEFAULT).max(ROOM_WAIT_MIN);
+            let queue = WaitingParts::new(self, &parts, &request, room_wait, is_late);
+
             // Boxed to keep the future of every produce small.
             if parts.len() == 1 {
                 responses[0].1 = Box::pin(queue.append_only()).await;
@@ -175,21 +184,28 @@ impl Appender {
                     responses[at].1 = response;
                 }
             }
-            time_limit = time_limit.map(|time_limit| time_limit.saturating_sub(queued.elapsed()));
+
+            time_limit = time_limit.map(|limit| limit.saturating_sub(queued_at.elapsed()));
         }
+
         self.producers.bound_producers();
         if let Some(times) = request.times {
             times.note_appended();
         }
+
+        let Some(time_limit) = time_limit else { return responses };
+        if responds_early(origin) {
+            return responses;
+        }
+
         // While one part waited for room, earlier parts may have been lost with the leadership. The
         // join is then complete, but the results must still be checked.
-        if let Some(time_limit) = time_limit.filter(|_| !responds_early(origin))
-            && (!waiting.is_empty() || join.is_open())
-        {
+        if !waiting.is_empty() || join.is_open() {
             self.acknowledger.wait(join, time_limit).await;
             if let Some(times) = request.times {
                 times.note_proposed(join.proposed());
             }
+
             request.queued.resolve(&parts, &mut responses);
             self.acknowledger.check_acknowledged(&parts, &mut responses);
         }
@@ -203,12 +219,16 @@ impl Appender {
         request: &Request<'_>,
     ) -> Option<Result<Appended, Rejected>> {
         self.disk.report_if_wal_is_full();
+
         let partition = self.partitions.get(part.partition);
-        if let Some(partition) = &partition
-            && partition.append_lock.try_acquire(1).is_none()
-        {
-            return None;
+        if let Some(partition) = &partition {
+            // The lock is released at once: the append below is synchronous.
+            let is_locked = partition.append_lock.try_acquire(1).is_none();
+            if is_locked {
+                return None;
+            }
         }
+
         self.append_first_in_queue(partition, part, request)
     }
 
@@ -222,6 +242,7 @@ impl Appender {
         if partition.is_some() && self.waits_for_flush(part) {
             return None;
         }
+
         match self.try_append(partition, part, request, Validation::Bounded) {
             Ok(Attempt::Done(appended)) => Some(Ok(appended)),
             Ok(Attempt::NoRoom | Attempt::AwaitsCheck(_) | Attempt::IsLarge(_)) => None,
@@ -243,6 +264,7 @@ impl Appender {
                 self.note_lock_wait(part, Some(LockWait::Backlog));
                 self.backlog.room().await;
             }
+
             let partition = self.partitions.get(part.partition);
             // Checked first to avoid validating the batch again. On a full disk it is rejected.
             let may_wait =
@@ -251,6 +273,7 @@ impl Appender {
                 self.wait_for_window(part).await;
                 continue;
             }
+
             self.note_lock_wait(part, None);
             let validation = large.as_deref().map_or(Validation::Bounded, Validation::Done);
             let attempt = match one_at_a_time {
@@ -261,6 +284,7 @@ impl Appender {
                     self.try_append(self.partitions.get(part.partition), part, request, validation)
                 }
             };
+
             match attempt {
                 Ok(Attempt::Done(appended)) => return Ok(appended),
                 Ok(Attempt::NoRoom) => self.wait_for_window(part).await,
@@ -270,9 +294,15 @@ impl Appender {
                 }
                 Ok(Attempt::IsLarge(config)) => {
                     self.note_lock_wait(part, Some(LockWait::Validation(part.records.len())));
+
                     // An outdated result holds memory that the new one needs.
-                    drop((large.take(), lock.take_if(|_| Mutant::LargeBatchOvertaken.is_on())));
-                    let (records, Request { origin, now_ms, .. }) = (part.records.clone(), request);
+                    drop(large.take());
+                    if Mutant::LargeBatchOvertaken.is_on() {
+                        drop(lock.take());
+                    }
+
+                    let records = part.records.clone();
+                    let Request { origin, now_ms, .. } = request;
                     let valid =
                         Box::pin(self.large_batches.validate(records, config, *origin, *now_ms));
                     large = Some(valid.await.map_err(|e| self.rejected(part, e))?);
@@ -304,12 +334,14 @@ impl Appender {
     /// Whether the window is temporarily too full for this batch.
     pub(crate) fn lacks_room(&self, partition: &Partition, part: &AppendPart) -> bool {
         let (group, durability) = {
-            let (state, queues) = (partition.state.borrow(), &self.extent_queues);
+            let state = partition.state.borrow();
+            let queues = &self.extent_queues;
             if queues.route_batch(partition, &state, part.records.len(), false) == Route::Extent {
                 return queues.is_full();
             }
             (state.group(), raft_durability(state.config()))
         };
+
         match self.raft.open_window(group, durability) {
             Ok(window) => {
                 let room = window.check_room(entry::ITEM_HEADER_BYTES + part.records.len());
@@ -335,13 +367,17 @@ impl Appender {
         if will_be_retried(&error) {
             self.retries.record_rejected(part);
         }
+
         let by_the_log = match &error {
             AppendError::Sequence(_) => true,
             AppendError::Batch(rejection) => is_rejected_by_the_log(rejection),
             _ => false,
         };
-        let partition = self.partitions.get(part.partition).filter(|_| by_the_log);
-        let log_start_offset = partition.map_or(-1, |p| p.state.borrow().earliest_offset());
+        let partition = self.partitions.get(part.partition);
+        let log_start_offset = match &partition {
+            Some(partition) if by_the_log => partition.state.borrow().earliest_offset(),
+            _ => -1,
+        };
         Rejected { error, log_start_offset: Offset(log_start_offset) }
     }
 
@@ -352,9 +388,11 @@ impl Appender {
         request: &Request<'_>,
         validation: Validation<'_>,
     ) -> Result<Attempt, AppendError> {
-        let (origin, source) = (request.origin, (request.source_of)(part));
+        let origin = request.origin;
+        let source = (request.source_of)(part);
         let is_marker = matches!(source, BatchSource::Marker { .. });
         self.note_missing(part);
+
         let partition =
             partition.ok_or_else(|| AppendError::absent(&self.partitions, part.partition))?;
         if rejects_as_offline(&self.images, &partition) {
@@ -364,13 +402,16 @@ impl Appender {
             return Err(AppendError::NotLeader);
         }
         check_online_replicas(&self.images, &partition, origin)?;
-        let lacks_space = match origin == Origin::Coordinator {
-            true => self.disk.is_wal_nearly_exhausted(),
-            false => self.disk.lacks_space_for_produce(&partition),
+
+        let lacks_space = if origin == Origin::Coordinator {
+            self.disk.is_wal_nearly_exhausted()
+        } else {
+            self.disk.lacks_space_for_produce(&partition)
         };
         if lacks_space {
             return Err(AppendError::DiskFull);
         }
+
         let config = partition.state.borrow().config().clone();
         if config.deletion.is_some() {
             // The last uploads must reach a log end that no longer moves.
@@ -381,45 +422,58 @@ impl Appender {
         } else if config.read_only {
             return Err(AppendError::ReadOnly);
         }
+
         let all = is_marker || matches!(origin, Origin::Client { all: true, .. });
         let replica_acks = self.acknowledger.required_replica_acks(
             partition.state.borrow().group(),
             &config,
             all,
         )?;
+
         let place = |validated: &Validated, replica_acks| {
             let placement =
                 Placement { appender: self, partition: &partition, part, validated, request };
-            Ok(placement.place(replica_acks)?.map_or(Attempt::NoRoom, Attempt::Done))
+            let placed = placement.place(replica_acks)?;
+            Ok(placed.map_or(Attempt::NoRoom, Attempt::Done))
         };
+
         if is_marker {
             let header = BatchHeader::parse(&part.records).map_err(BatchRejection::Corrupt)?;
             let validated = Validated { header, stored: Stored::AsSent };
             let replica_acks = replica_acks.filter(|acks| *acks != ReplicaAcks::Held);
             return place(&validated, replica_acks);
         }
-        let (records, now_ms) = (&part.records, request.now_ms);
+
+        let records = &part.records;
+        let now_ms = request.now_ms;
         let validated = validate(&self.scratch, records, &config, origin, now_ms, validation)?;
         let Some(validated) = validated else { return Ok(Attempt::IsLarge(config)) };
+
         if is_checked(&config, origin)
             && let Some(check) = self.append_check.get()
-            && let Some(pending) =
-                run_check(check, &partition, &config, records, validation, &self.scratch)?
         {
-            return Ok(Attempt::AwaitsCheck(pending));
+            let pending =
+                run_check(check, &partition, &config, records, validation, &self.scratch)?;
+            if let Some(pending) = pending {
+                return Ok(Attempt::AwaitsCheck(pending));
+            }
         }
+
         let bytes = validated.bytes(&part.records).len();
         if bytes as u64 > config.segment_bytes {
             return Err(AppendError::TooLarge { bytes });
         }
+
         if let Origin::Client { sender, .. } = origin {
             self.producers.admit_producer(&partition, &validated.header, sender)?;
-            if config.conditional_append != ConditionalAppend::Off
-                && !self.claims.before_batch(&partition, &validated.header, records)?
-            {
-                return Ok(Attempt::NoRoom);
+            if config.conditional_append != ConditionalAppend::Off {
+                let has_room = self.claims.before_batch(&partition, &validated.header, records)?;
+                if !has_room {
+                    return Ok(Attempt::NoRoom);
+                }
             }
         }
+
         place(&validated, replica_acks)
     }
 }

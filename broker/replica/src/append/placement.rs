@@ -42,9 +42,12 @@ impl Placement<'_> {
     pub fn place(&self, replica_acks: Option<ReplicaAcks>) -> Placed {
         let Placement { appender, partition, request, .. } = *self;
         let mut state = partition.state.borrow_mut();
-        if !appender.leadership.bind_metadata(partition, state.group())? {
+
+        let is_bound = appender.leadership.bind_metadata(partition, state.group())?;
+        if !is_bound {
             return Ok(None);
         }
+
         let queues = &appender.extent_queues;
         let bytes = self.stored().len();
         let is_from_coordinator = request.origin == Origin::Coordinator;
@@ -53,9 +56,12 @@ impl Placement<'_> {
             Route::Wal(reason) => self.place_in_window(&mut state, replica_acks, reason)?,
         };
         drop(state);
-        let Appender { acknowledger, backlog, .. } = appender;
-        Ok(placed
-            .inspect(|it| request.queued.watch(acknowledger, backlog, partition, it, request.join)))
+
+        if let Some(appended) = &placed {
+            let Appender { acknowledger, backlog, .. } = appender;
+            request.queued.watch(acknowledger, backlog, partition, appended, request.join);
+        }
+        Ok(placed)
     }
 
     fn stored(&self) -> &[u8] {
@@ -75,9 +81,12 @@ impl Placement<'_> {
             Err(ProposeError::Stopped) => return Err(AppendError::Stopping),
             Err(_) => return Err(AppendError::NotLeader),
         };
-        if !has_room(window.check_room(entry::ITEM_HEADER_BYTES + self.stored().len()))? {
+
+        let room = window.check_room(entry::ITEM_HEADER_BYTES + self.stored().len());
+        if !has_room(room)? {
             return Ok(None);
         }
+
         let outcome = self.assign_offsets(state)?;
         if let AppendOutcome::Appended { base_offset, .. } = outcome {
             let memory = state.config().durability == Durability::Memory
@@ -90,6 +99,7 @@ impl Placement<'_> {
                 .expect("room was checked");
             self.appender.extent_queues.took_wal(reason, self.stored().len());
         }
+
         // The original of a duplicate batch is already in the log or in this window.
         let index = window.ticket().index.0 - u64::from(window.is_empty());
         drop(window);
@@ -98,40 +108,53 @@ impl Placement<'_> {
 
     fn place_in_queue(&self, state: &mut PartitionState, acks: Option<ReplicaAcks>) -> Placed {
         let queues = &self.appender.extent_queues;
-        if !has_room(queues.check_room(entry::ITEM_HEADER_BYTES + self.stored().len()))? {
+        let room = queues.check_room(entry::ITEM_HEADER_BYTES + self.stored().len());
+        if !has_room(room)? {
             return Ok(None);
         }
+
         let outcome = self.assign_offsets(state)?;
         if let AppendOutcome::Appended { base_offset, .. } = outcome {
             queues.push(self.partition, state, &self.part.records, self.validated, base_offset);
         }
+
         // The commit of a queued batch implies that a majority holds it.
-        let acks = acks
-            .filter(|it| *it != ReplicaAcks::Held && !Mutant::QueuedBatchSkipsReplicaAcks.is_on());
+        let mut acks = acks.filter(|it| *it != ReplicaAcks::Held);
+        if Mutant::QueuedBatchSkipsReplicaAcks.is_on() {
+            acks = None;
+        }
+
         Ok(Some(self.await_commit(state, outcome, acks, PENDING_INDEX)))
     }
 
     fn assign_offsets(&self, state: &mut PartitionState) -> Result<AppendOutcome, AppendError> {
         let Placement { appender, partition, part, request, .. } = *self;
         let batch = &self.validated.header;
-        if appender.retries.hold_back(partition.id, batch) && !state.continues(batch) {
+
+        let follows_rejected = appender.retries.hold_back(partition.id, batch);
+        if follows_rejected && !state.continues(batch) {
             return Err(AppendError::TooEarly);
         }
-        if state.config().conditional_append != ConditionalAppend::Off
+
+        let checks_condition = state.config().conditional_append != ConditionalAppend::Off
             && request.origin != Origin::Coordinator
-            && !batch.is_control()
-        {
+            && !batch.is_control();
+        if checks_condition {
             check_condition(state, batch, &part.records)?;
         }
+
         let known = state.producers().counts();
-        let outcome = state.propose(batch, (request.source_of)(part), request.producer_clock_ms)?;
+        let source = (request.source_of)(part);
+        let outcome = state.propose(batch, source, request.producer_clock_ms)?;
         appender.retries.record_appended(partition.id, batch);
+
         appender.producers.count_added(known, state.producers().counts());
         if let Origin::Client { sender, .. } = request.origin
             && state.producers().counts().states > known.states
         {
             appender.producers.count_sender(sender);
         }
+
         match outcome {
             AppendOutcome::Appended { .. } => self.count_traffic(),
             AppendOutcome::Duplicate(_) => appender.shard.metrics.produce_duplicates.add(1),
@@ -141,7 +164,9 @@ impl Placement<'_> {
 
     fn count_traffic(&self) {
         let Placement { appender, partition, .. } = *self;
-        let (records, bytes) = (self.validated.header.data_records(), self.stored().len());
+        let records = self.validated.header.data_records();
+        let bytes = self.stored().len();
+
         appender.shard.metrics.produce_batches.add(1);
         appender.shard.metrics.produce_bytes.add(bytes as u64);
         appender.shard.metrics.produce_records.add(records);
@@ -164,16 +189,22 @@ impl Placement<'_> {
             }
             AppendOutcome::Duplicate(it) => (it.base_offset, it.last_offset, it.timestamp),
         };
-        let (join, is_committed) = (self.request.join, last_offset < state.high_watermark());
+
+        let join = self.request.join;
+        let is_committed = last_offset < state.high_watermark();
         if !is_committed && acks != Some(ReplicaAcks::Held) {
-            self.partition.waiters.borrow_mut().wait_commit(last_offset, ProduceTicket::take(join));
+            let ticket = ProduceTicket::take(join);
+            self.partition.waiters.borrow_mut().wait_commit(last_offset, ticket);
         }
+
+        // A queued batch has no index yet; `QueuedAcks` waits for its replica acknowledgements.
         if let Some(acks) = acks
             && index != PENDING_INDEX
             && !(is_committed && acks == ReplicaAcks::Held)
         {
             self.appender.acknowledger.wait_replica_acks(state.group(), acks, index, join);
         }
+
         Appended {
             base_offset: Offset(base_offset),
             last_offset: Offset(last_offset),

@@ -51,7 +51,8 @@ impl<'a> WaitingParts<'a> {
 
     /// Appends the parts at these positions. The results are in no particular order.
     pub async fn append(&self, positions: &[usize]) -> Vec<Outcome> {
-        let (mut first_in_queue, mut queued) = (Vec::new(), Vec::new());
+        let mut first_in_queue = Vec::new();
+        let mut queued = Vec::new();
         for &at in positions {
             let Some(partition) = self.appender.partitions.get(self.parts[at].partition) else {
                 first_in_queue.push((at, None));
@@ -65,6 +66,7 @@ impl<'a> WaitingParts<'a> {
                 }
             }
         }
+
         // The set stops early after futures that wake themselves. The queued ones cannot. Unlike a
         // short `join_all`, it does not poll all of them whenever one gets its lock.
         let queued = FuturesUnordered::from_iter(queued).collect::<Vec<_>>();
@@ -74,32 +76,40 @@ impl<'a> WaitingParts<'a> {
     }
 
     async fn append_locked(&self, locked: Vec<(usize, Option<Permit>)>) -> Vec<Outcome> {
-        let (appender, mut outcomes, mut blocked) = (self.appender, Vec::new(), Vec::new());
+        let appender = self.appender;
+        let mut outcomes = Vec::new();
+        let mut blocked = Vec::new();
+
         for (at, lock) in locked {
             let part = &self.parts[at];
             if self.one_at_a_time.is_some() {
                 yield_if_slice_used().await;
                 let partition = appender.partitions.get(part.partition);
-                if partition.as_ref().is_none_or(|it| !appender.lacks_room(it, part))
-                    && let Some(result) =
-                        appender.append_first_in_queue(partition, part, self.request)
-                {
-                    outcomes.push((at, result));
-                    continue;
+                let may_fit = partition.as_ref().is_none_or(|it| !appender.lacks_room(it, part));
+                if may_fit {
+                    let result = appender.append_first_in_queue(partition, part, self.request);
+                    if let Some(result) = result {
+                        outcomes.push((at, result));
+                        continue;
+                    }
                 }
             }
+
             blocked.push(self.finish(at, async {
                 yield_if_slice_used().await;
                 lock
             }));
         }
+
         outcomes.extend(join_all(blocked).await);
         outcomes
     }
 
     /// Appends a part once it has its lock and there is room, or rejects it after the time limit.
     async fn finish(&self, at: usize, lock: impl Future<Output = Option<Permit>>) -> Outcome {
-        let (part, pace) = (&self.parts[at], self.one_at_a_time.as_ref());
+        let part = &self.parts[at];
+        let pace = self.one_at_a_time.as_ref();
+
         let queued = self.lock_totals(part);
         let mut locked = None;
         let append = async {
@@ -107,11 +117,15 @@ impl<'a> WaitingParts<'a> {
             locked = Some(self.lock_totals(part));
             self.appender.append_with_lock(part, self.request, lock, pace).await
         };
-        let result = timeout(self.time_limit, append).await.unwrap_or_else(|_| {
-            // It is not in the log, so later batches of its producer must not overtake it.
-            self.appender.retries.record_rejected(part);
-            Err(AppendError::TimedOut.into())
-        });
+
+        let result = match timeout(self.time_limit, append).await {
+            Ok(result) => result,
+            Err(_) => {
+                // It is not in the log, so later batches of its producer must not overtake it.
+                self.appender.retries.record_rejected(part);
+                Err(AppendError::TimedOut.into())
+            }
+        };
 
         if locked.is_some() {
             self.appender.note_lock_wait(part, None);

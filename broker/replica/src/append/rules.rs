@@ -39,15 +39,19 @@ pub(crate) fn validate(
         return Ok(Some(batch.validated.clone()));
     }
     let Some(bytes_max) = inline_bytes_max(records, config) else { return Ok(None) };
+
     let rules = rules(config, origin, now_ms);
     let mut scratch = scratch.borrow_mut();
     if rules.compression.is_some() {
         scratch.set_levels(levels(config));
     }
+
     scratch.decompressor().set_bytes_max(bytes_max);
     let validated = validate_for_append(records, &rules, &mut scratch);
     scratch.decompressor().set_bytes_max(DECOMPRESSED_BYTES_MAX);
+
     match validated {
+        // The batch exceeds the shard's bound. A helper thread validates it with its own bound.
         Err(BatchRejection::DecompressionBomb { .. }) => Ok(None),
         validated => validated.map(Some),
     }
@@ -113,15 +117,17 @@ pub(crate) fn levels(config: &TopicConfig) -> Levels {
 
 /// The most bytes to which the shard decompresses this batch itself; `None` if it is large anyway.
 pub(crate) fn inline_bytes_max(records: &[u8], config: &TopicConfig) -> Option<usize> {
-    let header = BatchHeader::parse_prefix(records).ok();
+    let Ok(header) = BatchHeader::parse_prefix(records) else { return Some(0) };
     // This fault is found before any record is read.
-    let header = header.filter(|it| it.size <= config.max_message_bytes);
-    let Some((header, Ok(source))) = header.map(|it| (it, it.attributes.codec())) else {
+    if header.size > config.max_message_bytes {
         return Some(0);
-    };
+    }
+    let Ok(source) = header.attributes.codec() else { return Some(0) };
+
     if cfg!(simulation) && source != Codec::None && header.crc % SIMULATED_LARGE_ONE_IN == 0 {
         return None;
     }
+
     let (mut bytes_max, ratio) = match source {
         Codec::None => (PLAIN_BYTES_MAX, 1),
         Codec::Gzip => (1088 * KIB, RATIO_ASSUMED),
@@ -130,8 +136,9 @@ pub(crate) fn inline_bytes_max(records: &[u8], config: &TopicConfig) -> Option<u
     if target_codec(config).is_some_and(|target| target != source) {
         bytes_max = bytes_max.min(rewritten_bytes_max(config.compression));
     }
-    (header.size * ratio <= bytes_max && header.records_count <= PLAIN_RECORDS_MAX)
-        .then_some(bytes_max)
+
+    let is_small = header.size * ratio <= bytes_max && header.records_count <= PLAIN_RECORDS_MAX;
+    is_small.then_some(bytes_max)
 }
 
 /// The input that a codec compresses in about 2 ms.

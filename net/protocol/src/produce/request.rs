@@ -34,15 +34,18 @@ impl ProduceRequestView {
     pub fn parse(body: Bytes, version: i16, partitions_max: usize) -> Result<Self, WireError> {
         let flexible = version >= FLEXIBLE_FROM;
         let mut r = Reader::new(&body);
+
         let id = r.nullable_string(flexible)?;
         let transactional_id = id.map(|s| ((r.position() - s.len()) as u32, s.len() as u16));
-        let (acks, timeout_ms) = (r.i16()?, r.i32()?);
+        let acks = r.i16()?;
+        let timeout_ms = r.i32()?;
+
         let topic_count = r.array_len(flexible)? as u32;
         let topics_at = r.position() as u32;
         let mut partition_count = 0;
         let mut budget = PartitionBudget::new(partitions_max);
         for _ in 0..topic_count {
-            let count = topic_head(&mut r, version)?.2;
+            let (_, _, count) = topic_head(&mut r, version)?;
             budget.take(count)?;
             partition_count += count;
             for _ in 0..count {
@@ -51,6 +54,7 @@ impl ProduceRequestView {
             skip_tags(&mut r, flexible)?;
         }
         skip_tags(&mut r, flexible)?;
+
         Ok(Self {
             body,
             version,
@@ -108,7 +112,8 @@ fn topic_head<'a>(r: &mut Reader<'a>, version: i16) -> Result<TopicHead<'a>, Wir
     } else {
         (r.string(flexible)?, Uuid::nil())
     };
-    Ok((name, id, r.array_len(flexible)? as u32))
+    let partition_count = r.array_len(flexible)? as u32;
+    Ok((name, id, partition_count))
 }
 
 /// Index and records.
@@ -156,6 +161,7 @@ impl<'a> Iterator for ProduceTopics<'a> {
 
     fn next(&mut self) -> Option<ProduceTopic<'a>> {
         self.left = self.left.checked_sub(1)?;
+
         let flexible = self.view.version >= FLEXIBLE_FROM;
         let (name, topic_id, left) = topic_head(&mut self.reader, self.view.version).ok()?;
         let partitions = ProducePartitions {
@@ -164,10 +170,13 @@ impl<'a> Iterator for ProduceTopics<'a> {
             flexible,
             left,
         };
+
+        // Skips to the next topic. `partitions` has a reader of its own.
         for _ in 0..left {
             partition(&mut self.reader, flexible).ok()?;
         }
         skip_tags(&mut self.reader, flexible).ok()?;
+
         let name = std::str::from_utf8(name).unwrap_or(INVALID_NAME);
         Some(ProduceTopic { name, topic_id, partitions })
     }

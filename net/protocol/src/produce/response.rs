@@ -100,10 +100,12 @@ impl ProduceResponseWriter {
     /// Panics if the previous topic is incomplete or all declared topics have been written.
     pub fn topic(&mut self, name: &str, topic_id: Uuid, partitions: usize) {
         self.close_topic();
+
         assert!(self.topics_left > 0, "more topics than declared");
         self.topics_left -= 1;
         self.partitions_left = partitions;
         self.in_topic = true;
+
         if self.version >= TOPIC_IDS_FROM {
             self.out.put_slice(topic_id.as_bytes());
         } else {
@@ -116,7 +118,9 @@ impl ProduceResponseWriter {
     pub fn partition(&mut self, p: &PartitionOutcome<'_>) {
         assert!(self.partitions_left > 0, "more partitions than declared");
         self.partitions_left -= 1;
-        let (out, flexible) = (&mut self.out, self.flexible);
+
+        let out = &mut self.out;
+        let flexible = self.flexible;
         out.put_i32(p.index);
         out.put_i16(p.error.code());
         out.put_i64(p.base_offset);
@@ -124,6 +128,7 @@ impl ProduceResponseWriter {
         if self.version >= LOG_START_OFFSET_FROM {
             out.put_i64(p.log_start_offset);
         }
+
         if self.version >= RECORD_ERRORS_FROM {
             out.put_array_len(flexible, Some(p.record_errors.len()));
             for e in p.record_errors {
@@ -133,8 +138,10 @@ impl ProduceResponseWriter {
             }
             out.put_nullable_string(flexible, p.error_message.map(str::as_bytes));
         }
+
         match p.current_leader {
             Some(leader) if self.version >= CURRENT_LEADER_FROM => {
+                // One tagged field, with tag 0.
                 out.put_slice(&[1, 0]);
                 put_leader(out, leader);
             }
@@ -156,13 +163,17 @@ impl ProduceResponseWriter {
     pub fn finish(mut self, throttle_time_ms: i32, endpoints: &[NodeEndpoint<'_>]) -> Bytes {
         self.close_topic();
         assert!(self.topics_left == 0, "{} topics are missing", self.topics_left);
+
         self.out.put_i32(throttle_time_ms);
         if self.version >= CURRENT_LEADER_FROM && !endpoints.is_empty() {
+            // One tagged field, with tag 0.
             self.out.put_slice(&[1, 0]);
             put_endpoints(&mut self.out, endpoints);
         } else {
             self.out.put_no_tags(self.flexible);
         }
+
+        // The length prefix does not count its own four bytes.
         let len = (self.out.len() - 4) as i32;
         self.out[..4].copy_from_slice(&len.to_be_bytes());
         self.out.freeze()

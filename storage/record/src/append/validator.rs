@@ -32,6 +32,7 @@ pub fn validate_for_append(
         .codec()
         .map_err(|_| BatchRejection::UnknownCodec { id: header.attributes.codec_id() })?;
     check_header(&header)?;
+
     let target = rules.compression.unwrap_or(source);
     if source == Codec::None && target == Codec::None {
         let walk = walk(view.records_bytes(), &header, rules)?;
@@ -40,20 +41,21 @@ pub fn validate_for_append(
     if source == target && may_trust_header(&header, rules) {
         return Ok(in_place(&view, rules, header.max_timestamp));
     }
+
     let plain = match source {
         Codec::None => view.records_bytes(),
         codec => {
-            scratch.decompressor.decompress_produced(codec, view.records_bytes()).map_err(|e| {
-                match e {
-                    CodecError::TooLarge { max } => BatchRejection::DecompressionBomb { max },
-                    e => BatchRejection::Undecodable(e),
-                }
+            let plain = scratch.decompressor.decompress_produced(codec, view.records_bytes());
+            plain.map_err(|e| match e {
+                CodecError::TooLarge { max } => BatchRejection::DecompressionBomb { max },
+                e => BatchRejection::Undecodable(e),
             })?
         }
     };
     if source != Codec::None {
         check_record_sizes(plain, rules.decompressed_record_bytes_max)?;
     }
+
     let walk = walk(plain, &header, rules).map_err(|rejection| match rejection {
         // Kafka reads compressed records through a stream, where this fault is not special.
         BatchRejection::Malformed { index, fault: RecordFault::LengthTooLong }
@@ -63,6 +65,7 @@ pub fn validate_for_append(
         }
         other => other,
     })?;
+
     if source != target {
         return rewrite(&header, plain, target, rules, &mut scratch.compressor);
     }
@@ -77,10 +80,12 @@ pub fn validate_for_append(
 pub fn validate_form(sent: &[u8], api_version: i16) -> Result<usize, BatchRejection> {
     let size =
         next_batch(sent).map_err(BatchRejection::NotABatch)?.ok_or(BatchRejection::NoBatch)?;
+
     let magic = sent[layout::MAGIC] as i8;
     if magic != layout::MAGIC_V2 {
         return Err(BatchRejection::OldMagic { magic });
     }
+
     let codec = (layout::i16_at(sent, layout::ATTRIBUTES) & 7) as u8;
     if api_version < ZSTD_API_VERSION {
         match Codec::from_id(codec) {
@@ -89,6 +94,7 @@ pub fn validate_form(sent: &[u8], api_version: i16) -> Result<usize, BatchReject
             Some(_) => {}
         }
     }
+
     if next_batch(&sent[size..]).map_err(BatchRejection::Corrupt)?.is_some() {
         return Err(BatchRejection::SeveralBatches);
     }
@@ -98,13 +104,16 @@ pub fn validate_form(sent: &[u8], api_version: i16) -> Result<usize, BatchReject
 /// Checks the format and checksum of the single batch in `sent`.
 fn single_batch<'a>(sent: &'a [u8], rules: &AppendRules) -> Result<BatchView<'a>, BatchRejection> {
     let size = validate_form(sent, rules.api_version)?;
+
     let base_offset = layout::i64_at(sent, layout::BASE_OFFSET);
-    if base_offset != 0 && !(rules.allows_condition && base_offset > 0) {
+    let is_condition = rules.allows_condition && base_offset > 0;
+    if base_offset != 0 && !is_condition {
         return Err(BatchRejection::BaseOffset { base_offset });
     }
     if size > rules.batch_bytes_max {
         return Err(BatchRejection::TooLarge { size, max: rules.batch_bytes_max });
     }
+
     let mut view = BatchView::parse(sent).map_err(BatchRejection::Corrupt)?;
     view.header.base_offset = 0;
     view.verify_crc().map_err(BatchRejection::Corrupt)?;
@@ -121,6 +130,7 @@ fn next_batch(bytes: &[u8]) -> Result<Option<usize>, BatchError> {
     if length < layout::LENGTH_MIN {
         return Err(BatchError::TooSmall { length, min: layout::LENGTH_MIN });
     }
+
     if bytes.len() <= layout::MAGIC {
         return Ok(None);
     }
@@ -128,6 +138,7 @@ fn next_batch(bytes: &[u8]) -> Result<Option<usize>, BatchError> {
     if !(0..=layout::MAGIC_V2).contains(&magic) {
         return Err(BatchError::Magic { magic });
     }
+
     let size = layout::LOG_OVERHEAD + length as usize;
     Ok((size <= bytes.len()).then_some(size))
 }
@@ -141,11 +152,13 @@ fn check_header(h: &BatchHeader) -> Result<(), BatchRejection> {
             last_offset_delta: h.last_offset_delta,
         });
     }
+
     if h.is_control() {
         return Err(BatchRejection::Control);
     }
     if h.has_producer_id() && h.base_sequence < 0 {
-        let (producer_id, sequence) = (h.producer_id, h.base_sequence);
+        let producer_id = h.producer_id;
+        let sequence = h.base_sequence;
         return Err(BatchRejection::Sequence { producer_id, sequence });
     }
     Ok(())
@@ -153,14 +166,19 @@ fn check_header(h: &BatchHeader) -> Result<(), BatchRejection> {
 
 /// As in Kafka, a record's size excludes its length field. Malformed lengths are left to [`walk`].
 fn check_record_sizes(plain: &[u8], max: usize) -> Result<(), BatchRejection> {
-    let (mut at, mut index) = (0, 0);
-    while plain.len().saturating_sub(at) > max
-        && let Ok(Ok(size @ 1..)) = read_i32(plain, &mut at).map(usize::try_from)
-    {
+    let mut at = 0;
+    let mut index = 0;
+
+    // No record can be too large once at most `max` bytes are left.
+    while plain.len().saturating_sub(at) > max {
+        let length = read_i32(plain, &mut at).map(usize::try_from);
+        let Ok(Ok(size @ 1..)) = length else { break };
         if size > max {
             return Err(BatchRejection::RecordTooLarge { index, size, max });
         }
-        (at, index) = (at + size, index + 1);
+
+        at += size;
+        index += 1;
     }
     Ok(())
 }
@@ -193,9 +211,11 @@ fn walk(plain: &[u8], h: &BatchHeader, rules: &AppendRules) -> Result<Walk, Batc
     let create_time = rules.timestamp_type == TimestampType::CreateTime;
     let batch_time =
         (h.timestamp_type() == TimestampType::LogAppendTime).then_some(h.max_timestamp);
+
     let mut out = Walk { max_timestamp: NO_TIMESTAMP, offsets_in_order: true };
     let mut errors = Vec::new();
     let mut at = 0;
+
     for index in 0..h.records_count {
         let record = parse_record(plain, &mut at)
             .map_err(|fault| BatchRejection::Malformed { index: index as u32, fault })?;
@@ -203,6 +223,7 @@ fn walk(plain: &[u8], h: &BatchHeader, rules: &AppendRules) -> Result<Walk, Batc
             batch_time.unwrap_or_else(|| h.base_timestamp.wrapping_add(record.timestamp_delta));
         out.max_timestamp = out.max_timestamp.max(timestamp);
         out.offsets_in_order &= record.offset_delta == index;
+
         let fault = if rules.compacted && record.key.is_none() {
             RecordErrorFault::NullKey
         } else if create_time && timestamp != NO_TIMESTAMP {
@@ -224,6 +245,7 @@ fn walk(plain: &[u8], h: &BatchHeader, rules: &AppendRules) -> Result<Walk, Batc
             errors.push(RecordError { batch_index: index, fault });
         }
     }
+
     if at != plain.len() {
         return Err(BatchRejection::TrailingBytes { left: plain.len() - at });
     }
@@ -240,6 +262,7 @@ fn in_place(view: &BatchView<'_>, rules: &AppendRules, max_timestamp: i64) -> Va
     if header.timestamp_type() == rules.timestamp_type && header.max_timestamp == max_timestamp {
         return Validated { header, stored: Stored::AsSent };
     }
+
     let attributes = header.attributes.kept_by_broker().with_timestamp_type(rules.timestamp_type);
     let patch = TimestampPatch::of(view.bytes(), attributes, max_timestamp);
     Validated { header: patch.applied_to(header), stored: Stored::Patched(patch) }
@@ -265,6 +288,7 @@ fn rewrite(
         .transactional(h.is_transactional())
         .leader_epoch(h.partition_leader_epoch)
         .log_append_time(now);
+
     let batch_time =
         (h.timestamp_type() == TimestampType::LogAppendTime).then_some(h.max_timestamp);
     let mut at = 0;
@@ -277,6 +301,7 @@ fn rewrite(
             .push_raw_headers(index, timestamp, r.key, r.value, r.headers)
             .map_err(BatchRejection::Rewrite)?;
     }
+
     let bytes = builder.finish_with(compressor).map_err(BatchRejection::Rewrite)?;
     if bytes.len() > rules.batch_bytes_max {
         return Err(BatchRejection::TooLarge { size: bytes.len(), max: rules.batch_bytes_max });
