@@ -203,6 +203,13 @@ where
 
     /// Passes the connection to the service, which sends it to shard `to`.
     fn move_to(self, to: ShardId, mut buffer: ReadBuffer) {
+        let is_idle = self.requests.borrow().is_empty();
+        let running = self.requests.borrow().running();
+        let unsent = self.connection.deadlines.unsent.get();
+        assert!(is_idle, "a connection moves with queued requests, of which {running} are running");
+        assert!(unsent == 0, "a connection moves with {unsent} unsent bytes");
+        assert!(!self.holds_frame.get(), "a connection moves with a frame outside its read buffer");
+
         let Session { connection, account, .. } = self;
         let Connection { shard, service, info, deadlines, transport, gate, admission, .. } =
             connection;

@@ -92,6 +92,7 @@ impl ResponseQueue {
             bytes += part.len();
             batch.push(part);
         }
+        assert!(bytes <= WRITE_BYTES_MAX, "a write of {bytes} bytes exceeds {WRITE_BYTES_MAX}");
 
         if self.segments.is_empty() {
             self.segments.shrink_to(16);

@@ -85,7 +85,9 @@ pub async fn handle(ctx: RequestContext, body: Bytes, mut permit: MemoryPermit) 
     };
 
     for (slot, result) in results {
-        outcomes[slot as usize] = Outcome::Done(result);
+        let outcome = &mut outcomes[slot as usize];
+        debug_assert!(matches!(outcome, Outcome::Sent), "slot {slot} awaits no result");
+        *outcome = Outcome::Done(result);
     }
 
     if outcomes.len() > SLICED_PARTITIONS_MIN {
