@@ -141,9 +141,14 @@ impl Exclusion {
 
     /// Ends all shards as a crash does. A graceful shutdown would still acknowledge records.
     fn stop(self: &Rc<Self>, reason: String) {
-        if self.shard.node.failure.get().is_none() {
-            self.shard.node.fail(reason);
+        let node = &self.shard.node;
+        if node.is_stopping() {
+            // `millrace cluster remove` goes on once the node is fenced, which is before its exit.
+            tracing::info!(reason, "the node was removed while it was stopping");
+        } else if node.failure.get().is_none() {
+            node.fail(reason);
         }
+
         self.shard.router.abort_all();
     }
 

@@ -138,8 +138,13 @@ impl NodeContext {
         self.ready.load(Ordering::Relaxed)
     }
 
+    /// True once the node has begun a requested stop.
+    pub fn is_stopping(&self) -> bool {
+        self.http_drain.has_begun()
+    }
+
     /// True while the node serves and has not begun to stop.
     pub fn accepts_http(&self) -> bool {
-        self.is_ready() && !self.http_drain.has_begun()
+        self.is_ready() && !self.is_stopping()
     }
 }

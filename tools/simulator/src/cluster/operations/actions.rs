@@ -3,9 +3,6 @@
 
 use std::time::Duration;
 
-use protocol::ErrorCode;
-use protocol::messages::{BrokerId, UnregisterBrokerRequest};
-use protocol::recovery::for_good;
 use runtime::time::timeout;
 
 use super::fleet::{Fleet, Machine, Replicas};
@@ -200,11 +197,7 @@ async fn remove(fleet: &mut Fleet, node: usize) -> Result<(), String> {
         return Ok(());
     }
 
-    let request =
-        for_good(UnregisterBrokerRequest::default().with_broker_id(BrokerId(node as i32 + 1)));
-    let gone = [ErrorCode::None, ErrorCode::BrokerIdNotRegistered].map(|code| code.code());
-    let unregister = async || gone.contains(&fleet.client().send_to_any(&request).await.error_code);
-    fleet.wait_for("a removal", unregister).await?;
+    fleet.remove_for_good(node).await?;
 
     reinstall::wipe(&fleet.cluster, node);
     fleet.machines[node] = Machine::Spare;

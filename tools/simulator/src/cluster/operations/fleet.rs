@@ -4,7 +4,9 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::Duration;
 
-use protocol::messages::{BrokerId, ListPartitionReassignmentsRequest};
+use protocol::ErrorCode;
+use protocol::messages::{BrokerId, ListPartitionReassignmentsRequest, UnregisterBrokerRequest};
+use protocol::recovery::for_good;
 use runtime::task::{Class, Task, spawn};
 use runtime::time::{sleep, timeout};
 
@@ -116,6 +118,15 @@ impl Fleet {
         self.within("a recovery", operator::recover_with(self.client(), &[node])).await.map(drop)
     }
 
+    /// Unregisters a broker once it is fenced, and bars its directory.
+    pub async fn remove_for_good(&self, node: usize) -> Result<(), String> {
+        let request =
+            for_good(UnregisterBrokerRequest::default().with_broker_id(BrokerId(node as i32 + 1)));
+        let gone = [ErrorCode::None, ErrorCode::BrokerIdNotRegistered].map(|code| code.code());
+        let is_gone = async || gone.contains(&self.client().send_to_any(&request).await.error_code);
+        self.wait_for("a removal", is_gone).await
+    }
+
     pub fn those(&self, is_chosen: impl Fn(usize) -> bool) -> Vec<usize> {
         (0..self.machines.len()).filter(|node| is_chosen(*node)).collect()
     }
@@ -158,7 +169,7 @@ impl Fleet {
     pub async fn reassign(&self, at: &TopicPartition, to: &[usize]) -> bool {
         let list = to.iter().map(|node| BrokerId(*node as i32 + 1)).collect();
         let code = reassign::send_request(&mut self.client(), at, Some(list)).await;
-        code == Some(protocol::ErrorCode::None)
+        code == Some(ErrorCode::None)
     }
 
     /// The partitions as one node sees them.

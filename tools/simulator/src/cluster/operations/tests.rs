@@ -12,7 +12,7 @@ use super::MACHINES;
 use super::checks::{check_all, wait_for_health};
 use super::fleet::Fleet;
 use crate::cluster::client::Client;
-use crate::cluster::lost_replicas::operator;
+use crate::cluster::lost_replicas::{operator, reinstall};
 use crate::cluster::plan::Plan;
 use crate::cluster::run::form_planned;
 use crate::cluster::{Feature, Features, TopicPartition, planned_work, reassign, single_records};
@@ -80,6 +80,27 @@ fn a_node_that_stops_cleanly_is_fenced_when_it_exits() {
             fleet.start_node(node);
             wait_for_health(fleet).await?;
         }
+        Ok(())
+    });
+}
+
+#[test]
+fn a_node_that_is_removed_while_it_stops_exits_without_an_error() {
+    check("", async |fleet| {
+        let cluster = fleet.cluster.clone();
+        let node = &cluster.nodes[3];
+        node.stop();
+        while cluster.is_ready(3) {
+            sleep(Duration::from_micros(10)).await;
+        }
+        node.pause();
+
+        fleet.remove_for_good(3).await?;
+        node.resume();
+        fleet.within("the stop", node.ended()).await?;
+        assert_eq!(cluster.take_exit_error(3), None);
+
+        reinstall::wipe(&cluster, 3);
         Ok(())
     });
 }
