@@ -368,12 +368,24 @@ impl Custody {
         is_certain.then_some(view).ok_or(CustodyError::Metadata)
     }
 
-    async fn view_as_owner(&self, bucket: &Bucket) -> Result<View, CustodyError> {
+    async fn require_identity(&self, bucket: &Bucket) -> Result<(), CustodyError> {
         if !bucket.has_identity().await? {
             self.was_lost.set(true);
             return Err(bucket.identity_error().into());
         }
+        Ok(())
+    }
+
+    async fn view_as_owner(&self, bucket: &Bucket) -> Result<View, CustodyError> {
+        self.require_identity(bucket).await?;
         let view = self.view(bucket).await?;
+
+        // The store may have been unmounted before the listing. The next claim would then replace
+        // none, and the last one would pass for another history's once the store is back.
+        if view.standing == Standing::Unclaimed && view.ownership.is_some() {
+            self.require_identity(bucket).await?;
+        }
+
         let directory = || bucket.layout().0.to_owned();
         match view.standing {
             _ if Mutant::OwnerNotChecked.is_on() => Ok(view),

@@ -204,3 +204,44 @@ async fn restart_with_a_full_store(cluster: &Cluster, site: &Site) -> Result<(),
     cluster.mark("nodes started with a full object store");
     Ok(())
 }
+
+#[cfg(test)]
+mod tests {
+    use runtime::sim::World;
+
+    use super::*;
+
+    /// The node has just read the identity object each time.
+    async fn unmount_during_checks(site: &Site) -> Result<(), String> {
+        let mut written = Written::new();
+        site.create("t", 0).await?;
+        write_cold(site, "t", &mut written).await?;
+
+        // Not only the steward's check lists the claims.
+        for _ in 0..3 {
+            sleep(SETTLING_TIME).await;
+            site.store.state().unmounts_at_claims = true;
+            site.wait_until("the store is missed", || site.reports("store-failing")).await?;
+            site.store.state().is_unmounted = false;
+        }
+
+        sleep(SETTLING_TIME).await;
+        if site.reports("store-conflict") {
+            return Err("the owner takes itself for a clone".to_owned());
+        }
+        write_cold(site, "t", &mut written).await
+    }
+
+    #[test]
+    fn a_store_that_was_unmounted_during_a_check_of_the_claims_keeps_its_owner() {
+        for seed in 1..=3 {
+            let world = World::with_seed(seed);
+            let site = Site::new(&world, 1, Store::default(), TASK_INTERVALS[0]);
+            let outcome = world.run(async move {
+                site.start();
+                unmount_during_checks(&site).await
+            });
+            assert_eq!(outcome, Ok(()), "seed {seed}");
+        }
+    }
+}

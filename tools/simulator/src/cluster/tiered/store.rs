@@ -40,6 +40,10 @@ pub struct State {
     pub is_full: bool,
     /// Every deletion of an upload fails.
     pub keeps_uploads: bool,
+    /// Requests reach an empty mount point.
+    pub is_unmounted: bool,
+    /// The store is unmounted when a node next lists the claims.
+    pub unmounts_at_claims: bool,
     /// Writes that were reported as failed and are still on their way.
     pub late: Vec<(String, Bytes)>,
     /// The objects at some time during the faults, for a restore.
@@ -96,7 +100,11 @@ impl Store {
             if weather == Weather::Down || fails() {
                 return failed("the request was lost");
             }
-            let outcome = effect(&mut store.state());
+            let is_unmounted = store.state().is_unmounted;
+            let outcome = match is_unmounted {
+                true => effect(&mut State::default()),
+                false => effect(&mut store.state()),
+            };
             sleep(Duration::from_millis(below(10))).await;
             if fails() { failed("the response was lost") } else { outcome }
         })
@@ -142,6 +150,12 @@ impl ObjectStore for Store {
     }
 
     fn list(&self, dir: &str) -> Response<Vec<String>> {
+        if dir.ends_with("/owners") && self.state().unmounts_at_claims {
+            let mut state = self.state();
+            state.unmounts_at_claims = false;
+            state.is_unmounted = true;
+        }
+
         let dir = dir.to_owned();
         self.request(move |state| Ok(state.list(&dir)))
     }
