@@ -134,7 +134,8 @@ fn status_says_so_if_the_store_cannot_be_checked() {
     let (node, _log) = site.start("lost");
     create(&node, "t", 1, &RARELY);
     write_and_back_up(&node, 0..3);
-    fs::rename(site.path("bucket"), site.path("away")).unwrap();
+    // A listing that overlapped the removal of the whole store would find the uploads lost.
+    fs::remove_file(site.directory().join("identity")).unwrap();
     write(&mut node.connect(), 3..5);
     let words = ["backup", "status", "--timeout", "1s", "-o", "json"];
     assert!(succeeds(&node, &words[..4]).contains("not checked for 1 topic(s), such as t"));
