@@ -35,7 +35,7 @@ fn with_topic(node: (Node, CapturedLog)) -> (Node, CapturedLog) {
 /// Checks that the node exits by itself and logs one of these messages.
 fn assert_fail_stop(node: Node, log: &CapturedLog, words: &[&str]) {
     assert_eq!(node.wait().code(), Some(FAIL_STOP));
-    let log = log.so_far();
+    let log = log.after_exit();
     assert!(words.iter().any(|words| log.contains(words)), "{log}");
 }
 

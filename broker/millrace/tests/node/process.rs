@@ -212,6 +212,13 @@ impl CapturedLog {
         self.0.lock().expect("the lock is not poisoned").clone()
     }
 
+    /// Everything that a node has written before its exit. The reading thread may lag behind that.
+    pub fn after_exit(&self) -> String {
+        let has_reader_ended = || Arc::strong_count(&self.0) == 1;
+        eventually("the end of the log", || has_reader_ended().then_some(()));
+        self.so_far()
+    }
+
     /// Waits until the output contains `words`.
     pub fn wait_for(&self, words: &str) {
         eventually(words, || self.so_far().contains(words).then_some(()));
