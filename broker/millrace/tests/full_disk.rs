@@ -44,13 +44,15 @@ fn try_commit_offset(connection: &mut Connection, offset: i64) -> i16 {
     response.topics[0].partitions[0].error_code
 }
 
-fn find_group(connection: &mut Connection) {
+/// Waits until the group's coordinator has loaded, and has committed an offset.
+fn create_group(connection: &mut Connection) {
     let request = FindCoordinatorRequest::default()
         .with_coordinator_keys(vec![StrBytes::from_static_str("g")]);
     eventually("the coordinator is there", || {
         let found = connection.call(&request).expect("a response");
         (found.coordinators[0].error_code == ErrorCode::None.code()).then_some(())
     });
+    eventually("the first commit", || (try_commit_offset(connection, 0) == 0).then_some(()));
 }
 
 #[test]
@@ -61,8 +63,7 @@ fn below_the_reserve_only_produce_is_rejected_and_the_node_recovers() {
         let mut node = Node::start(&data, 2, &settings);
         create(&node, "t", 2, &[]);
         let mut connection = node.connect();
-        find_group(&mut connection);
-        commit_offset(&mut connection, 1);
+        create_group(&mut connection);
         let load = Load::start(&node.address, 0);
         load.progress(500);
         let foreign = Foreign::fill(disk, "foreign");
@@ -121,8 +122,7 @@ fn offset_commits_leave_the_wal_of_a_full_disk_room_for_a_deletion() {
         create(&node, "big", 1, &[("file.delete.delay.ms", "0"), ("retention.ms", "-1")]);
         write(&node, "big", 0, 1_000, 20_000);
         let mut connection = node.connect();
-        find_group(&mut connection);
-        commit_offset(&mut connection, 0);
+        create_group(&mut connection);
 
         // The other program also takes what the node frees: its ballast and its spare WAL files.
         let mut foreign = Vec::new();
