@@ -12,20 +12,20 @@ use crate::node::requests::{BY_NAME_MAX, batch, fetch, produce, produce_request}
 use crate::node::segments::fetch_batches;
 use crate::node::{Node, eventually};
 
-fn report(mut client: Client, node: usize) -> Value {
-    let node = client.live_nodes().unwrap().iter().map(|it| it.id).min().unwrap() + node as i32;
+fn report(mut client: Client, index: usize) -> Value {
+    // A node that was paused may be fenced, and the client would then ask another node.
+    let node = index as i32 + 1;
+    eventually("the node is live", || {
+        client.live_nodes().unwrap().iter().any(|it| it.id == node).then_some(())
+    });
+
     let json = Health::of(&mut client).latency(node, &LatencyQuery::worst(1_000)).unwrap();
     serde_json::from_slice(&json.unwrap()).unwrap()
 }
 
 /// The report of `millrace debug latency`, over the nodes with these indexes.
 fn joined_report(cluster: &Cluster, nodes: &[usize]) -> Value {
-    let of_node = |index: &usize| {
-        let mut client = cluster.client();
-        client.live_nodes().unwrap();
-        let json = Health::of(&mut client).latency(*index as i32 + 1, &LatencyQuery::worst(1_000));
-        serde_json::from_slice(&json.unwrap().unwrap()).unwrap()
-    };
+    let of_node = |index: &usize| report(cluster.client(), *index);
     cli::latency_report(&Vec::from_iter(nodes.iter().map(of_node)), json!([]), 1_000)
 }
 
