@@ -6,7 +6,8 @@
 
 use std::collections::BTreeMap;
 
-use config::{key_without_prefix, parse_properties};
+use config::{broker_key, key_without_prefix, parse_properties};
+use sasl::Mechanism;
 
 use super::environment::key_of;
 
@@ -98,7 +99,7 @@ pub(super) fn check(ignored: &BTreeMap<String, String>, sources: &[&str]) -> Res
 }
 
 /// One error for each critical override whose listener has a dot in place of `_` or `-`, which makes
-/// it a key of a listener that does not exist.
+/// it a key that no listener reads.
 fn misspelled_listeners(settings: &BTreeMap<String, String>, overrides: &[&str]) -> Vec<String> {
     let endpoints = settings.get("listeners").into_iter().flat_map(|list| list.split(','));
     let names = endpoints.filter_map(|it| Some(it.split_once("://")?.0.trim().to_lowercase()));
@@ -109,21 +110,34 @@ fn misspelled_listeners(settings: &BTreeMap<String, String>, overrides: &[&str])
     for key in properties.map(|it| it.key).filter(|key| is_critical(key)) {
         let Some(rest) = key.strip_prefix(LISTENER_PREFIX) else { continue };
         let after = |listener: &str| rest.strip_prefix(listener)?.strip_prefix('.');
-        if listeners.iter().any(|listener| after(listener).is_some()) {
+        if listeners.iter().any(|listener| after(listener).is_some_and(is_listener_setting)) {
             continue;
         }
 
-        let meant =
-            listeners.iter().find_map(|it| Some((it, after(&it.replace(['_', '-'], "."))?)));
-        errors.extend(meant.map(|(listener, suffix)| {
-            let variable = variable_of(&format!("{LISTENER_PREFIX}{listener}.{suffix}"));
-            format!(
-                "{} would be ignored, but is about security; set it as {variable}",
-                key.escape_debug()
-            )
-        }));
+        let meant = listeners.iter().filter(|it| it.contains(['_', '-'])).find_map(|listener| {
+            let suffix = after(&listener.replace(['_', '-'], "."))?;
+            Some((listener, suffix))
+        });
+        let Some((listener, suffix)) = meant else { continue };
+
+        // In EXTERNAL_SSL_CLIENT_AUTH, one word ends the listener's name and begins the key.
+        let suffix = match key_without_prefix(&key) {
+            Some(known) if !is_listener_setting(suffix) => known.name,
+            _ => suffix,
+        };
+        let variable = variable_of(&format!("{LISTENER_PREFIX}{listener}.{suffix}"));
+        errors.push(format!(
+            "{} would be ignored, but is about security; set it as {variable}",
+            key.escape_debug()
+        ));
     }
     errors
+}
+
+/// Whether `suffix` may follow a listener's name: it is a key, or begins with a SASL mechanism.
+fn is_listener_setting(suffix: &str) -> bool {
+    let first_word = suffix.split('.').next().unwrap_or_default();
+    broker_key(suffix).is_some() || Mechanism::from_name(&first_word.to_uppercase()).is_some()
 }
 
 fn is_critical_setting(key: &str, value: &str) -> bool {
@@ -240,5 +254,37 @@ mod tests {
 
         let name = "KAFKA_LISTENER_NAME_SASL_SSL_PLAIN_SASL_JAAS_CONFIG";
         assert!(check_variable(name, "a", "").unwrap_err().contains("write __ for _"));
+    }
+
+    fn check_override(listeners: &str, key: &str) -> Result<(), String> {
+        let overrides = format!("listener.name.{key}=a");
+        check(&BTreeMap::new(), &[&format!("listeners={listeners}"), &overrides])
+    }
+
+    #[test]
+    fn a_misspelled_listener_stops_the_start_although_its_first_word_is_another_listener() {
+        let listeners = "EXTERNAL://:1,EXTERNAL_SSL://:2,EXTERNAL_PLAIN://:3";
+        let error = check_override(listeners, "external.ssl.ssl.client.auth").unwrap_err();
+        assert!(error.ends_with("KAFKA_LISTENER_NAME_EXTERNAL__SSL_SSL_CLIENT_AUTH"), "{error}");
+
+        for key in [
+            "external.ssl.client.auth",
+            "external.plain.sasl.jaas.config",
+            "external_ssl.ssl.client.auth",
+        ] {
+            assert_eq!(check_override(listeners, key), Ok(()));
+        }
+    }
+
+    #[test]
+    fn the_advice_names_a_key_if_the_listener_ends_with_the_first_word_of_that_key() {
+        let error = check_override("EXTERNAL_SSL://:1", "external.ssl.client.auth").unwrap_err();
+        assert!(error.ends_with("KAFKA_LISTENER_NAME_EXTERNAL__SSL_SSL_CLIENT_AUTH"), "{error}");
+    }
+
+    #[test]
+    fn an_ignored_switch_stops_the_start_although_a_login_module_has_the_same_value() {
+        let file = "sasl.jaas.config=M required useKeyTab=\"true\";";
+        assert!(check_variable("MILLRACE_CONSOLE_READ_ONLY", "true", file).is_err());
     }
 }
