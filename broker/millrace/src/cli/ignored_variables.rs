@@ -60,10 +60,7 @@ pub(super) fn check(ignored: &BTreeMap<String, String>, sources: &[&str]) -> Res
 
     let mut errors = misspelled_listeners(&settings, sources.get(1..).unwrap_or_default());
     for (name, value) in ignored {
-        // Kubernetes expands `$(NAME)` in other variables before the node sees them.
-        let uses = [format!(":{name}}}"), format!("\"{value}\"")];
-        if value.is_empty() || settings.values().any(|it| uses.iter().any(|used| it.contains(used)))
-        {
+        if value.is_empty() || settings.values().any(|it| is_used_in(it, name, value)) {
             continue;
         }
 
@@ -96,6 +93,14 @@ pub(super) fn check(ignored: &BTreeMap<String, String>, sources: &[&str]) -> Res
         }
     }
     if errors.is_empty() { Ok(()) } else { Err(errors.join("\n")) }
+}
+
+/// Whether a setting has the variable's placeholder, or its value in quotes: Kubernetes expands
+/// `$(NAME)` in other variables before the node sees them. `true` and `false` match by chance.
+fn is_used_in(setting: &str, name: &str, value: &str) -> bool {
+    let is_boolean = value.eq_ignore_ascii_case("true") || value.eq_ignore_ascii_case("false");
+    let is_expanded = !is_boolean && setting.contains(&format!("\"{value}\""));
+    is_expanded || setting.contains(&format!(":{name}}}"))
 }
 
 /// One error for each critical override whose listener has a dot in place of `_` or `-`, which makes
