@@ -137,7 +137,9 @@ impl Applier {
             let item = item.unwrap_or_else(|e| panic!("{e}: written by another version?"));
             let base_offset = || match item.kind {
                 ItemKind::Batch => Some(BatchHeader::parse(&item.body).ok()?.base_offset),
-                ItemKind::Claim | ItemKind::ColdLog | ItemKind::LogStart | ItemKind::Expiry => None,
+                // A claim holds wherever the log ends.
+                ItemKind::Claim => Some(0),
+                ItemKind::ColdLog | ItemKind::LogStart | ItemKind::Expiry => None,
             };
             let Some(partition) = self.partition_in(group, item.partition, base_offset) else {
                 is_complete = false;
@@ -386,7 +388,7 @@ impl Applier {
     }
 
     /// The partition, if an item of `group` applies to it. A salvaged replica that lags takes only the
-    /// batches that continue it; `base_offset` is that of the item, if it has batches.
+    /// claims, and the batches that continue it; `base_offset` is where the item begins in the log.
     fn partition_in(
         &self,
         group: RaftGroupId,
@@ -455,4 +457,32 @@ fn required_metadata(committed: &Committed) -> Option<u64> {
         return None;
     }
     committed.payload.as_ref().try_into().ok().map(u64::from_le_bytes)
+}
+
+#[cfg(test)]
+mod tests {
+    use metadata::{FormatVersion, MetadataRecord, NodeId, RedundancyRecord};
+
+    use super::*;
+    use crate::fixture::{TOPIC, on_a_shard};
+
+    #[test]
+    fn a_salvaged_replica_that_lags_applies_a_committed_claim() {
+        on_a_shard(|bench| async move {
+            let id = PartitionId { topic: TOPIC, index: 0 };
+            let finalize = MetadataRecord::FinalizeFormat { version: FormatVersion::V15 };
+            bench.change(&[finalize, RedundancyRecord::lagging(id, NodeId(1), true)]).await;
+            bench.shard.shard.node.is_recovering_alone.store(true, Ordering::Relaxed);
+
+            let claim = Claim { version: 3, holder: None };
+            let body = claim.encode();
+            let mut payload = entry::item_header(ItemKind::Claim, false, id, body.len()).to_vec();
+            payload.extend_from_slice(&body);
+
+            let partition = bench.shard.partitions.get(id).unwrap();
+            let group = partition.state().group();
+            bench.shard.applier.apply_items(group, &Bytes::from(payload), false);
+            assert_eq!(partition.state().claim().committed(), Some(claim));
+        });
+    }
 }
