@@ -31,8 +31,9 @@ impl Unwritten {
         }
     }
 
+    /// A frame may precede those that were added before: a window is sealed when it is closed.
     pub fn add(&mut self, position: WalPosition, bytes: usize) {
-        self.position = position;
+        self.position = self.position.max(position);
         self.bytes += bytes;
         self.frames += 1;
     }
@@ -46,4 +47,19 @@ pub(crate) fn seal_rewrite<W: FrameLog>(
     checksum: Option<u32>,
 ) -> Result<SealedFrame, WalError> {
     wal.seal(FrameBuilder::copy_of(payload, checksum), tag)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_hard_state_is_awaited_although_an_earlier_frame_is_added_after_it() {
+        let window = WalPosition::START;
+        let hard_state = WalPosition { sequence: 2, file: 2, offset: 0 };
+
+        let mut unwritten = Unwritten::at(hard_state, 10);
+        unwritten.add(window, 20);
+        assert_eq!((unwritten.position, unwritten.bytes, unwritten.frames), (hard_state, 30, 2));
+    }
 }
