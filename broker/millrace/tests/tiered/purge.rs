@@ -167,11 +167,32 @@ fn a_purge_names_the_trim_that_gives_up_a_corrupt_remote_segment() {
     wait_until_cold(&mut node.connect(), 10);
     corrupt_front(&site);
 
-    let output = purge_fails_with(&node, "corrupt or incomplete");
-    let advice = output.split('`').find(|it| it.starts_with("millrace topic trim")).unwrap();
-    succeeds(&node, &Vec::from_iter(advice.split(' ').skip(1)));
-    succeeds(&node, &["backup", "purge", "t"]);
+    purge_after_advised_trim(&node, "corrupt or incomplete");
     assert!(!has_secret(&site, node));
+}
+
+/// The first purge must fail with `phrase`, and the second succeed.
+fn purge_after_advised_trim(node: &Node, phrase: &str) {
+    let output = purge_fails_with(node, phrase);
+    let advice = output.split('`').find(|it| it.starts_with("millrace topic trim")).unwrap();
+    succeeds(node, &Vec::from_iter(advice.split(' ').skip(1)));
+    succeeds(node, &["backup", "purge", "t"]);
+}
+
+#[test]
+fn a_purge_names_a_remote_segment_that_is_corrupt_after_its_first_part() {
+    let site = site();
+    let (node, _log) = site.start("own");
+    create(&node, "t", 1, &[RARELY[0], RARELY[1], COLD[0]]);
+    write_and_back_up(&node, 0..1);
+    // More than the largest part.
+    write_large(&node.address, 1..101);
+    succeeds(&node, &["backup", "now"]);
+    succeeds(&node, &["topic", "trim", "t", "--before", "2"]);
+
+    let last_part = logs(&site.path("bucket")).pop().unwrap();
+    assert!(flip_bit(&last_part, 0) > 2);
+    purge_after_advised_trim(&node, "corrupt or incomplete");
 }
 
 fn mark_as_unknown(upload: &Path) {

@@ -233,8 +233,14 @@ impl Purger {
             return Ok(Step::Finished(Some(Remainder::OldFormat)));
         }
 
-        let parts = front.copy_parts(&self.uploader, front.new_name()).await?;
-        let (index, index_bytes) = front.complete(&self.uploader, parts).await?;
+        let name = front.new_name();
+        let parts = front.copy_parts(&self.uploader, name).await;
+        // Otherwise the purge would wait for the deletion of these parts, and then write them again.
+        if matches!(parts, Err(CopyError::Corrupt(_))) {
+            job.bucket.delete_dirs(&[name.dir(job.dir)]).await?;
+        }
+
+        let (index, index_bytes) = front.complete(&self.uploader, parts?).await?;
         let is_committed = commit_copy(&self.changes, job, first, &index, index_bytes).await;
         Ok(if is_committed { Step::Advanced } else { Step::waiting("its leader has changed") })
     }
