@@ -362,8 +362,8 @@ impl Upload<'_> {
             // The log start offset may lie within the first batch.
             if self.offset == self.index.name.base_offset && !read.bytes.is_empty() {
                 let trimmed = without_records_before(read.bytes.clone(), self.offset).await;
-                // Records that cannot be parsed must not stop the uploads.
-                read.bytes = trimmed.unwrap_or(read.bytes);
+                // A batch that cannot be rewritten must not stop the uploads.
+                read.bytes = trimmed.map_or(read.bytes, |it| it.batches);
             }
             let mut expected = self.offset;
             for batch in record::batches(&read.bytes).map_while(Result::ok) {

@@ -3,7 +3,7 @@
 use std::fs;
 use std::path::Path;
 
-use record::BatchBuilder;
+use record::{Attributes, BatchBuilder, Codec, layout};
 
 use super::backup::{RARELY, generations, restored, write_and_back_up};
 use super::site::{Site, objects, succeeds};
@@ -193,6 +193,65 @@ fn a_purge_names_a_remote_segment_that_is_corrupt_after_its_first_part() {
     let last_part = logs(&site.path("bucket")).pop().unwrap();
     assert!(flip_bit(&last_part, 0) > 2);
     purge_after_advised_trim(&node, "corrupt or incomplete");
+}
+
+/// A snappy batch of 32 records, with the secret in the first. Each value refers to the one before,
+/// which is further back than the broker's compressor reaches.
+fn densely_compressed_batch() -> Vec<u8> {
+    const LITERAL: u8 = 60 << 2;
+    const COPY_OF_64_BYTES: u8 = (63 << 2) | 3;
+    let noise = |nth: u32| record::crc32c(&nth.to_le_bytes()).to_le_bytes();
+    let value = Vec::from_iter((0..17_500).flat_map(noise));
+    let other_key = "-".repeat(SECRET.len());
+    let mut builder = BatchBuilder::new();
+    for nth in 0..32 {
+        let key = if nth == 0 { SECRET } else { other_key.as_str() };
+        builder.push(1_000, Some(key.as_bytes()), Some(value.as_slice()), &[]).unwrap();
+    }
+    let (header, plain) = builder.finish().unwrap().split_at(layout::RECORDS);
+
+    // A block begins with its plain length as a varint.
+    let mut batch = header.to_vec();
+    batch.extend([0, 7, 14].map(|shift| (plain.len() >> shift) as u8 | 0x80));
+    batch.push((plain.len() >> 21) as u8);
+    let distance = plain.len() / 32;
+    for (position, chunk) in (0usize..).step_by(64).zip(plain.chunks(64)) {
+        if position >= distance && plain[position - distance..][..64] == *chunk {
+            batch.push(COPY_OF_64_BYTES);
+            batch.extend((distance as u32).to_le_bytes());
+        } else {
+            batch.extend([LITERAL, chunk.len() as u8 - 1]);
+            batch.extend_from_slice(chunk);
+        }
+    }
+
+    let length = (batch.len() - layout::LOG_OVERHEAD) as i32;
+    batch[layout::BATCH_LENGTH..][..4].copy_from_slice(&length.to_be_bytes());
+    let attributes = Attributes(0).with_codec(Codec::Snappy);
+    batch[layout::ATTRIBUTES..][..2].copy_from_slice(&attributes.0.to_be_bytes());
+    let checksum = record::crc32c(&batch[layout::ATTRIBUTES..]);
+    batch[layout::CRC..][..4].copy_from_slice(&checksum.to_be_bytes());
+    batch
+}
+
+#[test]
+fn a_purge_names_the_trim_that_gives_up_only_a_batch_which_cannot_be_rewritten() {
+    let tiered = [RARELY[0], RARELY[1], COLD[0]];
+    for configs in [&RARELY[..], &tiered[..]] {
+        let site = site();
+        let (node, _log) = site.start("own");
+        create(&node, "t", 1, configs);
+        write_and_back_up(&node, 0..1);
+        assert_eq!(produce(&mut node.connect(), "t", [0], &densely_compressed_batch()), [0]);
+        write_and_back_up(&node, 33..36);
+        succeeds(&node, &["topic", "trim", "t", "--before", "2"]);
+
+        let before = generations(&site);
+        purge_after_advised_trim(&node, "a rewrite would enlarge a batch");
+        assert_eq!(generations(&site), before);
+        assert_eq!(read(&node.address), [33, 34, 35]);
+        assert!(!has_secret(&site, node));
+    }
 }
 
 fn mark_as_unknown(upload: &Path) {

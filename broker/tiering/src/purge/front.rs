@@ -8,6 +8,7 @@ use std::rc::Rc;
 use bytes::Bytes;
 use context::MemoryShare;
 use local_store::cleaner::trimmed_batch;
+use local_store::log::WholeBatch;
 use metadata::FormatVersion;
 use record::{BatchError, BatchHeader};
 use remote_log::{
@@ -31,11 +32,30 @@ pub(super) enum CopyError {
     Corrupt(SegmentName),
 }
 
+/// The result of [`without_records_before`].
+pub(crate) struct Trimmed {
+    pub batches: Bytes,
+    /// The first batch, if it still has its deleted records.
+    kept_whole: Option<WholeBatch>,
+}
+
+/// The deleted records of an upload.
+pub(super) enum Deleted {
+    None,
+    /// A copy would lack some or all of them.
+    Erasable,
+    /// They are all in a batch that cannot be rewritten.
+    Inseparable(WholeBatch),
+}
+
 /// These batches without their records before `offset`. The last batch stays, if only as a header.
+///
+/// # Errors
+/// A batch has no valid header.
 pub(crate) async fn without_records_before(
     batches: Bytes,
     offset: i64,
-) -> Result<Bytes, BatchError> {
+) -> Result<Trimmed, BatchError> {
     let mut rest = batches;
     let mut first = BatchHeader::parse(&rest)?;
     while first.next_offset() <= offset && first.size < rest.len() {
@@ -43,17 +63,21 @@ pub(crate) async fn without_records_before(
         first = BatchHeader::parse(&rest)?;
     }
     if first.base_offset >= offset {
-        return Ok(rest);
+        return Ok(Trimmed { batches: rest, kept_whole: None });
     }
 
-    compress(move || {
-        let Some(mut trimmed) = trimmed_batch(&rest[..first.size], offset)? else {
-            return Ok(rest);
-        };
-        trimmed.extend_from_slice(&rest[first.size..]);
-        Ok(trimmed.into())
-    })
-    .await
+    let trim = move || match trimmed_batch(&rest[..first.size], offset) {
+        Ok(Some(mut trimmed)) => {
+            trimmed.extend_from_slice(&rest[first.size..]);
+            Trimmed { batches: trimmed.into(), kept_whole: None }
+        }
+        Ok(None) => Trimmed { batches: rest, kept_whole: None },
+        Err(cause) => {
+            let whole = WholeBatch { next_offset: first.next_offset(), cause };
+            Trimmed { batches: rest, kept_whole: Some(whole) }
+        }
+    };
+    Ok(compress(trim).await)
 }
 
 /// Whether an upload can be read back. A listing also shows one that is half deleted.
@@ -122,15 +146,19 @@ impl<'a> Front<'a> {
     }
 
     /// Releases before 0.6 uploaded the whole batch in which the log start offset lay.
-    pub async fn has_deleted_records(&self) -> Result<bool, CopyError> {
+    pub async fn deleted_records(&self) -> Result<Deleted, CopyError> {
         if self.index.name.base_offset < self.start {
-            return Ok(true);
+            return Ok(Deleted::Erasable);
         }
         if self.index.blocks[0].is_lost() {
-            return Ok(false);
+            return Ok(Deleted::None);
         }
+
         let (bytes, trimmed) = self.read_first(self.index.blocks[0]).await?;
-        Ok(bytes != trimmed)
+        if bytes != trimmed.batches {
+            return Ok(Deleted::Erasable);
+        }
+        Ok(trimmed.kept_whole.map_or(Deleted::None, Deleted::Inseparable))
     }
 
     /// A name for the next attempt to copy it.
@@ -224,7 +252,7 @@ impl<'a> Front<'a> {
         let mut position = 0;
         for &block in blocks {
             let bytes = match copy.blocks.is_empty() {
-                true => self.read_first(block).await?.1,
+                true => self.read_first(block).await?.1.batches,
                 false => self.read(block).await?,
             };
             let crc = record::crc32c(&bytes);
@@ -243,7 +271,7 @@ impl<'a> Front<'a> {
     }
 
     /// The block with the log start offset: as it is, and without the deleted records.
-    async fn read_first(&self, block: Block) -> Result<(Bytes, Bytes), CopyError> {
+    async fn read_first(&self, block: Block) -> Result<(Bytes, Trimmed), CopyError> {
         let bytes = self.read(block).await?;
         let trimmed = without_records_before(bytes.clone(), self.start).await;
         Ok((bytes, trimmed.map_err(|_| self.corrupt())?))

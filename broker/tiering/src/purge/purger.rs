@@ -3,10 +3,11 @@
 use std::rc::Rc;
 
 use context::Images;
+use local_store::log::WholeBatch;
 use metadata::FormatVersion;
 use remote_log::{GenerationName, Layout, SegmentName, StoreError};
 
-use super::front::{CopyError, Front, commit_copy, is_stored};
+use super::front::{CopyError, Deleted, Front, commit_copy, is_stored};
 use super::remainder::Remainder;
 use super::request::{FrontCopy, Purge};
 use crate::audit::stored_segments;
@@ -134,7 +135,7 @@ impl Purger {
         }
         let Some(name) = stays else { return Ok(Step::Finished(None)) };
         match self.purge_generation(job, name, purge.start).await {
-            Ok(Step::Finished(_)) => Ok(Step::Finished(unreadable)),
+            Ok(Step::Finished(remainder)) => Ok(Step::Finished(unreadable.or(remainder))),
             Ok(unfinished) => Ok(unfinished),
             Err(CopyError::Corrupt(front)) => Ok(self.replace_corrupt(job, name, front)),
             Err(CopyError::Store(error)) => Err(error),
@@ -183,8 +184,10 @@ impl Purger {
             return Ok(Step::waiting("its backup has yet to reach the log start offset"));
         };
         let front = Front::open(job, &dir, first, start).await?;
-        if fronts.len() == 1 && !front.has_deleted_records().await? {
-            return Ok(Step::Finished(None));
+        if fronts.len() == 1
+            && let Some(finished) = self.finish_without_copy(job, &front).await?
+        {
+            return Ok(finished);
         }
 
         let reusable =
@@ -200,6 +203,27 @@ impl Purger {
             Vec::from_iter(fronts.iter().filter(|it| ***it != copy).map(|it| it.dir(&dir)));
         job.bucket.delete_dirs(&originals).await?;
         Ok(Step::Advanced)
+    }
+
+    /// The last step, if a copy of `front` would erase nothing.
+    async fn finish_without_copy(
+        &self,
+        job: Job<'_>,
+        front: &Front<'_>,
+    ) -> Result<Option<Step>, CopyError> {
+        let remainder = match front.deleted_records().await? {
+            Deleted::Erasable => return Ok(None),
+            Deleted::None => None,
+            Deleted::Inseparable(WholeBatch { next_offset, cause }) => {
+                Some(Remainder::WholeBatch {
+                    cause,
+                    topic: self.topic(job),
+                    index: job.partition.id.index,
+                    end: next_offset,
+                })
+            }
+        };
+        Ok(Some(Step::Finished(remainder)))
     }
 
     /// Writes a copy and remembers it. Returns its name.
@@ -226,8 +250,8 @@ impl Purger {
             return Ok(Step::Finished(None));
         };
         let front = Front::open(job, job.dir, first.name, start).await?;
-        if !front.has_deleted_records().await? {
-            return Ok(Step::Finished(None));
+        if let Some(finished) = self.finish_without_copy(job, &front).await? {
+            return Ok(finished);
         }
         if self.images.current().format_version() < FormatVersion::V15 {
             return Ok(Step::Finished(Some(Remainder::OldFormat)));

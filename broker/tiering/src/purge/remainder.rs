@@ -2,6 +2,8 @@
 
 use std::ops::Range;
 
+use record::BatchError;
+
 /// The messages follow the partition's name in the error of the command.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum Remainder {
@@ -27,6 +29,12 @@ pub(crate) enum Remainder {
          trim {topic} --partition {index} --before {end}`"
     )]
     Corrupt { dir: String, topic: String, index: i32, end: i64 },
+    #[error(
+        "deleted records share a batch with present ones, and cannot be removed from it ({cause}); give \
+         up the present records of that batch too with `millrace topic trim {topic} --partition \
+         {index} --before {end}`"
+    )]
+    WholeBatch { cause: BatchError, topic: String, index: i32, end: i64 },
     #[error(
         "its first remote segment has deleted records, and can be replaced only from format version 15 \
          on; finish the upgrade"
