@@ -195,16 +195,16 @@ fn a_purge_names_a_remote_segment_that_is_corrupt_after_its_first_part() {
     purge_after_advised_trim(&node, "corrupt or incomplete");
 }
 
-/// A snappy batch of 32 records, with the secret in the first. Each value refers to the one before,
+/// A snappy batch of up to 64 records, with the secret in the first. Each value refers to the one before,
 /// which is further back than the broker's compressor reaches.
-fn densely_compressed_batch() -> Vec<u8> {
+fn densely_compressed_batch(count: usize) -> Vec<u8> {
     const LITERAL: u8 = 60 << 2;
     const COPY_OF_64_BYTES: u8 = (63 << 2) | 3;
     let noise = |nth: u32| record::crc32c(&nth.to_le_bytes()).to_le_bytes();
     let value = Vec::from_iter((0..17_500).flat_map(noise));
     let other_key = "-".repeat(SECRET.len());
     let mut builder = BatchBuilder::new();
-    for nth in 0..32 {
+    for nth in 0..count {
         let key = if nth == 0 { SECRET } else { other_key.as_str() };
         builder.push(1_000, Some(key.as_bytes()), Some(value.as_slice()), &[]).unwrap();
     }
@@ -212,9 +212,14 @@ fn densely_compressed_batch() -> Vec<u8> {
 
     // A block begins with its plain length as a varint.
     let mut batch = header.to_vec();
-    batch.extend([0, 7, 14].map(|shift| (plain.len() >> shift) as u8 | 0x80));
-    batch.push((plain.len() >> 21) as u8);
-    let distance = plain.len() / 32;
+    let mut rest = plain.len();
+    while rest >= 0x80 {
+        batch.push(rest as u8 | 0x80);
+        rest >>= 7;
+    }
+    batch.push(rest as u8);
+
+    let distance = plain.len() / count;
     for (position, chunk) in (0usize..).step_by(64).zip(plain.chunks(64)) {
         if position >= distance && plain[position - distance..][..64] == *chunk {
             batch.push(COPY_OF_64_BYTES);
@@ -242,7 +247,7 @@ fn a_purge_names_the_trim_that_gives_up_only_a_batch_which_cannot_be_rewritten()
         let (node, _log) = site.start("own");
         create(&node, "t", 1, configs);
         write_and_back_up(&node, 0..1);
-        assert_eq!(produce(&mut node.connect(), "t", [0], &densely_compressed_batch()), [0]);
+        assert_eq!(produce(&mut node.connect(), "t", [0], &densely_compressed_batch(32)), [0]);
         write_and_back_up(&node, 33..36);
         succeeds(&node, &["topic", "trim", "t", "--before", "2"]);
 
@@ -252,6 +257,22 @@ fn a_purge_names_the_trim_that_gives_up_only_a_batch_which_cannot_be_rewritten()
         assert_eq!(read(&node.address), [33, 34, 35]);
         assert!(!has_secret(&site, node));
     }
+}
+
+#[test]
+fn a_backup_stays_usable_if_the_copy_of_its_first_upload_is_larger_than_the_original() {
+    let site = site();
+    let (node, _log) = site.start("own");
+    create(&node, "t", 1, &RARELY);
+    assert_eq!(produce(&mut node.connect(), "t", [0], &densely_compressed_batch(8)), [0]);
+    write_and_back_up(&node, 8..10);
+    succeeds(&node, &["topic", "trim", "t", "--before", "1"]);
+
+    let before = generations(&site);
+    succeeds(&node, &["backup", "purge", "t"]);
+    write_and_back_up(&node, 10..12);
+    assert!(!has_secret(&site, node));
+    assert_eq!(generations(&site), before);
 }
 
 fn mark_as_unknown(upload: &Path) {

@@ -158,10 +158,11 @@ async fn is_whole(
 ) -> Result<bool, StoreError> {
     let Some((first, stored_bytes)) = chain else { return Ok(false) };
     let before = read_note(job, dir, first).await?.map(|(_, bytes_before)| bytes_before);
-    Ok(before.is_some_and(|before| before.saturating_add(stored_bytes) == last.bytes))
+    Ok(before.is_some_and(|before| before.wrapping_add(stored_bytes) == last.bytes))
 }
 
-/// A segment's note, and the bytes that were uploaded to its generation before the segment.
+/// A segment's note, and the bytes that were uploaded to its generation before the segment. That count
+/// wraps below zero for a purge's copy that is larger than all uploads up to its original.
 async fn read_note(
     job: Job<'_>,
     dir: &str,
@@ -170,7 +171,8 @@ async fn read_note(
     let decode = |bytes: Bytes| {
         let note = BackupNote::decode(&bytes, segment).ok()?;
         let blocks = SegmentIndex::decode(&bytes, segment).ok()?.blocks;
-        Some((note, note.bytes.checked_sub(blocks.iter().map(|it| u64::from(it.bytes)).sum())?))
+        let own_bytes: u64 = blocks.iter().map(|it| u64::from(it.bytes)).sum();
+        Some((note, note.bytes.wrapping_sub(own_bytes)))
     };
     job.bucket.read_valid(&segment.index_key(dir), None, decode).await
 }
