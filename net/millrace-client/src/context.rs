@@ -8,7 +8,7 @@ use crate::clock::Clock;
 use crate::event::Events;
 use crate::metadata::{Leader, Metadata, Refresh};
 use crate::network::{Call, ConnectionId, Lane, Network, Request, Serial};
-use crate::wire::{Api, Parsed, ReadFields};
+use crate::wire::{Api, Parsed, ReadFields, tagged_field};
 use crate::{Address, Options, TopicPartition};
 
 pub(crate) struct Context {
@@ -84,20 +84,14 @@ impl Context {
 
     /// Reads the tagged fields that end a Produce or Fetch response: the hinted leaders' addresses.
     pub fn read_endpoints(&mut self, body: &mut Reader<'_>) -> Parsed {
-        for _ in 0..body.uvarint()? {
-            let (tag, size) = (body.uvarint()?, body.uvarint()?);
-            let mut field = Reader::new(body.take(size as usize)?);
-            if tag == 0 {
-                field.structs(|node| {
-                    let (id, host, port) = (node.i32()?, node.string(true)?, node.i32()?);
-                    node.nullable_string(true)?;
-                    if let Some(address) = Address::advertised(host, port) {
-                        self.network.set_address(id, address);
-                    }
-                    Ok(())
-                })?;
+        let Some(endpoints) = tagged_field(body, 0)? else { return Ok(()) };
+        Reader::new(endpoints).structs(|node| {
+            let (id, host, port) = (node.i32()?, node.string(true)?, node.i32()?);
+            node.nullable_string(true)?;
+            if let Some(address) = Address::advertised(host, port) {
+                self.network.set_address(id, address);
             }
-        }
-        Ok(())
+            Ok(())
+        })
     }
 }

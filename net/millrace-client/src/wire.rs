@@ -151,6 +151,22 @@ impl ReadFields for Reader<'_> {
     }
 }
 
+/// Reads a struct's tagged fields, and returns the bytes of the one with the tag `wanted`.
+pub(crate) fn tagged_field<'a>(
+    body: &mut Reader<'a>,
+    wanted: u32,
+) -> Result<Option<&'a [u8]>, WireError> {
+    let mut found = None;
+    for _ in 0..body.uvarint()? {
+        let (tag, size) = (body.uvarint()?, body.uvarint()?);
+        let field = body.take(size as usize)?;
+        if tag == wanted {
+            found = Some(field);
+        }
+    }
+    Ok(found)
+}
+
 pub(crate) fn is_unknown_topic(code: protocol::ErrorCode) -> bool {
     use protocol::ErrorCode::{UnknownTopicId, UnknownTopicOrPartition};
     matches!(code, UnknownTopicOrPartition | UnknownTopicId)

@@ -18,7 +18,7 @@ use super::queue::{ProducerId, Queue};
 use crate::context::Context;
 use crate::network::{Call, Lane, Request, Response, Serial};
 use crate::options::millis;
-use crate::wire::{Api, Fault, Parsed, ReadFields, WriteFields};
+use crate::wire::{Api, Fault, Parsed, ReadFields, WriteFields, tagged_field};
 use crate::{Error, ErrorClass, ErrorCode, Event, TopicPartition};
 
 /// How long a leader may hold a request. A new wait joins the others after at most this time.
@@ -301,16 +301,7 @@ fn next_epoch(queue: &mut Queue, id: &mut Option<ProducerId>) -> Option<Producer
 /// Reads a ListOffsets response after its throttle time. `None` if it lacks the field of claims.
 fn read_field<'a>(body: &mut Reader<'a>) -> Parsed<Option<&'a [u8]>> {
     body.structs(|_| Err(Fault::malformed("it has a topic that was not requested")))?;
-
-    let mut field = None;
-    for _ in 0..body.uvarint()? {
-        let (tag, size) = (body.uvarint()?, body.uvarint()?);
-        let content = body.take(size as usize)?;
-        if tag == u32::from(TAG) {
-            field = Some(content);
-        }
-    }
-    Ok(field)
+    Ok(tagged_field(body, u32::from(TAG))?)
 }
 
 /// Adds the remedy to an error that a retry would meet again.

@@ -6,7 +6,7 @@ use protocol::ApiKey;
 use protocol::wire::{Reader, WireError};
 
 use crate::Error;
-use crate::wire::Api;
+use crate::wire::{Api, tagged_field};
 
 /// Above Kafka's highest API key.
 const API_KEYS_MAX: usize = 128;
@@ -57,12 +57,8 @@ impl Versions {
         }
         if is_flexible {
             let _throttle_ms = body.i32()?;
-            for _ in 0..body.uvarint()? {
-                let (tag, size) = (body.uvarint()?, body.uvarint()?);
-                let mut field = Reader::new(body.take(size as usize)?);
-                if tag == FINALIZED_FEATURES_TAG {
-                    versions.read_finalized_features(&mut field)?;
-                }
+            if let Some(features) = tagged_field(body, FINALIZED_FEATURES_TAG)? {
+                versions.read_finalized_features(&mut Reader::new(features))?;
             }
         }
         Ok(versions)
