@@ -33,8 +33,13 @@ pub struct Claim {
 impl Claim {
     /// Whether the holder has written `batch` under this claim.
     pub fn covers(&self, batch: &BatchHeader) -> bool {
+        self.is_held_by(batch.producer_id, batch.producer_epoch)
+    }
+
+    /// Whether this producer has taken the claim, with this epoch or an earlier one.
+    pub fn is_held_by(&self, producer_id: i64, producer_epoch: i16) -> bool {
         self.holder.is_some_and(|holder| {
-            holder.producer_id == batch.producer_id && holder.producer_epoch <= batch.producer_epoch
+            holder.producer_id == producer_id && holder.producer_epoch <= producer_epoch
         })
     }
 

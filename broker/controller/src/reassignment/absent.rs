@@ -13,6 +13,7 @@ use metadata::{
 use super::rounds::{Decision, commit};
 use super::steps::Step;
 use crate::Change;
+use crate::majority::has_majority;
 
 /// The voters of the target group without which the partition's reassignment may end.
 pub fn absent_replicas(image: &Image, id: PartitionId) -> Vec<NodeId> {
@@ -34,9 +35,7 @@ pub fn absent_replicas(image: &Image, id: PartitionId) -> Vec<NodeId> {
 
 /// Whether most voters of `group` are neither `absent` nor lagging already.
 fn leaves_majority(image: &Image, group: RaftGroupId, absent: &[NodeId]) -> bool {
-    let voters = image.voters(group);
-    let is_complete = |node: &&NodeId| !absent.contains(node) && !image.lags_in(group, **node);
-    2 * voters.iter().filter(is_complete).count() > voters.len()
+    has_majority(image.voters(group), |node| !absent.contains(&node) && !image.lags_in(group, node))
 }
 
 /// Like [`commit`], for `decisions` that did not ask the absent replicas of the image `polled`. Those

@@ -31,6 +31,7 @@ use crate::leadership::log_start::LogStartProposer;
 use crate::partitions::partition::Partition;
 use crate::partitions::table::Partitions;
 use crate::partitions::waiters::{ProduceJoin, ProduceTicket};
+use crate::read::log_tail::LogTail;
 use crate::spill::access::rejects_as_offline;
 
 const LOG_INTERVAL: Duration = Duration::from_millis(100);
@@ -354,14 +355,10 @@ impl Claims {
     /// Holds `commits` open until the partition's claim and batches are committed, or lost.
     fn watch_commits(&self, id: PartitionId, commits: &Rc<ProduceJoin>) {
         let Some(partition) = self.partitions.get(id) else { return };
-        let state = partition.state();
-        let mut waiters = partition.waiters.borrow_mut();
-        if state.claim().is_changing() {
-            waiters.wait_claim(ProduceTicket::take(commits));
+        if partition.state().claim().is_changing() {
+            partition.waiters.borrow_mut().wait_claim(ProduceTicket::take(commits));
         }
-        if state.high_watermark() < state.log_end_offset() {
-            waiters.wait_commit(state.log_end_offset() - 1, ProduceTicket::take(commits));
-        }
+        LogTail::watch(partition, commits);
     }
 }
 
@@ -377,9 +374,7 @@ fn holds(partition: &Partition, request: &ClaimRequest) -> bool {
 
 /// Whether the latest claim is that one, or an earlier one of the same producer.
 fn is_own(partition: &Partition, request: &ClaimRequest) -> bool {
-    partition.state().claim().latest().holder.is_some_and(|holder| {
-        holder.producer_id == request.producer_id && holder.producer_epoch <= request.producer_epoch
-    })
+    partition.state().claim().latest().is_held_by(request.producer_id, request.producer_epoch)
 }
 
 #[cfg(test)]

@@ -8,7 +8,7 @@ use std::rc::Rc;
 use crate::partitions::partition::Partition;
 use crate::partitions::waiters::{ProduceJoin, ProduceTicket};
 
-pub(super) struct LogTail {
+pub(crate) struct LogTail {
     partition: Rc<Partition>,
     leadership_generation: u64,
     last_offset: i64,

@@ -5,7 +5,7 @@ pub(crate) mod budget;
 pub(crate) mod cold_reader;
 pub(crate) mod fallback;
 pub(crate) mod found_offset;
-mod log_tail;
+pub(crate) mod log_tail;
 pub(crate) mod lookups;
 pub(crate) mod part;
 mod prefetch;
