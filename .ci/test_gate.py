@@ -130,6 +130,12 @@ class Gate(unittest.TestCase):
         self.finish(first, 0)
         self.finish(second, 1, "left: 43")
 
+    def test_the_caller_may_set_the_size_of_the_cached_builds(self):
+        clone = self.clone()
+        self.finish(self.start(clone), 0)
+        self.assertEqual(self.finish(self.start(clone, GATE_CACHE_GIB="1"), 0), 0)
+        self.assertEqual(self.finish(self.start(clone, GATE_CACHE_GIB="0"), 0, "exceed 0 GiB"), 1)
+
     def commands_of(self, stage, status=0):
         """The cargo commands of a stage, in a repository with three releases and five suites of clients."""
         cargo = 'cargo() { if [ "${3:-}" = --list ]; then seq 5; else echo "ran $*"; [[ $* != *0.2 ]]; fi; }\n'

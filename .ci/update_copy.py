@@ -15,7 +15,7 @@ from collections.abc import Iterator
 from pathlib import Path
 
 BUILDS = Path("target")
-BUILD_BYTES_MAX = 20 << 30
+BUILD_GIB_MAX = 20
 
 
 def git(clone: Path, *arguments: str) -> bytes:
@@ -98,7 +98,7 @@ def prune_builds(builds: Path, bytes_max: int) -> None:
 def update(clone: Path, copy: Path) -> None:
     files = source_files(clone)
     remove_all_but(copy, files)
-    prune_builds(copy / BUILDS, BUILD_BYTES_MAX)
+    prune_builds(copy / BUILDS, int(os.environ.get("GATE_CACHE_GIB") or BUILD_GIB_MAX) << 30)
     for new in [name for name in files if not (copy / name).exists()]:
         for name in affected_by_new(new, files):
             (copy / name).unlink(missing_ok=True)

@@ -23,6 +23,10 @@ const IGNORED_VARIABLES: &[&str] = &[
     "UPDATE_TRANSCRIPTS",
 ];
 
+/// Every check starts `.ci/run`, whose default would remove builds that later checks need again.
+const CACHE_VARIABLE: &str = "GATE_CACHE_GIB";
+const CACHE_GIB: &str = "45";
+
 pub struct Checkout {
     pub root: PathBuf,
 }
@@ -71,6 +75,9 @@ impl Checkout {
             File::create(log).with_context(|| format!("cannot create {}", log.display()))?;
         let mut script = self.command("bash");
         script.args(["-c", r#"exec bash .ci/run --only "$0" 2>&1"#, check]).envs(variable);
+        if std::env::var_os(CACHE_VARIABLE).is_none() {
+            script.env(CACHE_VARIABLE, CACHE_GIB);
+        }
         let mut child = script.stdin(Stdio::null()).stdout(Stdio::piped()).spawn()?;
         let output = child.stdout.take().context("no standard output")?;
 

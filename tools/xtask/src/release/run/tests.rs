@@ -7,6 +7,7 @@ const ALL: [&str; 5] = ["tidy", "test:1of2", "test:2of2", "dist", "compat"];
 const SCRIPT: &str = r#"
 [ "$1" != --list ] || { echo 'release: tidy test:1of2 test:2of2 dist compat'; exit; }
 echo "$2" >>../ran
+[ -n "$GATE_CACHE_GIB" ] || exit 1
 [ ! -e "../$2.sh" ] || source "../$2.sh"
 [ "$2" != dist ] || { mkdir -p "$DIST_OUT" && git rev-parse HEAD >"$DIST_OUT/millrace"; }
 [ "$2" != compat ] || [ "$(cat "$MILLRACE_BIN")" = "$(git rev-parse HEAD)" ] || exit 1
