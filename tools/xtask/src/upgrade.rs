@@ -32,7 +32,8 @@ pub fn run(args: &Args) -> Result<bool> {
     let old_binaries = match std::env::var_os("MILLRACE_OLD_BIN") {
         Some(binary) => vec![std::path::absolute(binary)?],
         None => {
-            args.from.iter().map(|commit| releases::build(commit, "dev")).collect::<Result<_>>()?
+            let binaries = args.from.iter().map(|commit| releases::find_or_build(commit, "dev"));
+            binaries.collect::<Result<_>>()?
         }
     };
     let new = broker::given_or_built("dev")?;

@@ -12,7 +12,7 @@ pub struct Args {
     /// Package this prebuilt binary instead of a `dist` build; default: MILLRACE_BIN, if it is set
     #[arg(long)]
     binary: Option<PathBuf>,
-    /// Package a release build of this earlier release or commit, to test an upgrade from it
+    /// Package an optimized build of this earlier release or commit, to test an upgrade from it
     #[arg(long, conflicts_with = "binary")]
     commit: Option<String>,
     /// The directory for the packages; default: target/dist
@@ -40,7 +40,7 @@ pub fn run(args: &Args) -> Result<bool> {
     );
     let built = match (&args.binary, &args.commit) {
         (Some(binary), _) => std::path::absolute(binary)?,
-        (None, Some(commit)) => releases::build(commit, "release")?,
+        (None, Some(commit)) => releases::find_or_build(commit, "release")?,
         (None, None) => broker::given_or_built(broker::DIST)?,
     };
     let out = std::path::absolute(args.out.clone().unwrap_or(step::target_dir().join("dist")))?;
