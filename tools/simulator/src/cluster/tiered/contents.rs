@@ -8,6 +8,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use local_store::cleaner::trimmed_batch;
 use protocol::ErrorCode;
 use protocol::messages::FetchRequest;
 use protocol::messages::fetch_request::{FetchPartition, FetchTopic};
@@ -32,7 +33,7 @@ pub enum Isolation {
 }
 
 /// The batches that an application gets, by base offset.
-#[derive(Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Contents(BTreeMap<i64, Bytes>);
 
 impl Contents {
@@ -89,6 +90,19 @@ impl Contents {
         self.0.retain(|offset, checked| is_kept(*offset, checked));
     }
 
+    /// The same batches, without the deleted records in the one that has the log start offset. Replicas
+    /// and uploads erase those at different times.
+    pub fn trimmed_at(&self, start: i64) -> Contents {
+        let mut contents = self.clone();
+        if let Some((base_offset, checked)) = self.0.range(..start).next_back()
+            && let Some(trimmed) =
+                trimmed_batch(&whole_batch(*base_offset, checked), start).expect("a whole batch")
+        {
+            contents.add(&BatchView::parse(&trimmed).expect("a whole batch"));
+        }
+        contents
+    }
+
     /// Whether the batch at `offset` has these records.
     pub fn has(&self, offset: i64, records: &[u8]) -> bool {
         self.0.get(&offset).is_some_and(|batch| batch.ends_with(records))
@@ -114,9 +128,8 @@ impl Contents {
     /// The latest value of each key, without the deleted ones.
     pub fn values(&self) -> BTreeMap<Vec<u8>, Vec<u8>> {
         let mut values = BTreeMap::new();
-        for checked in self.0.values() {
-            let length = (checked.len() + CHECKSUM_AT - record::layout::LOG_OVERHEAD) as u32;
-            let bytes = [&[0; 8][..], &length.to_be_bytes(), &[0, 0, 0, 0, 2], checked].concat();
+        for (base_offset, checked) in &self.0 {
+            let bytes = whole_batch(*base_offset, checked);
             let batch = BatchView::parse(&bytes).expect("a whole batch");
             for record in batch.records().expect("it is not compressed").flatten() {
                 let key = record.key.unwrap_or_default().to_vec();
@@ -138,6 +151,12 @@ impl Contents {
         let mut own = self.0.iter().filter(|(offset, _)| offsets.contains(offset));
         own.find(|(offset, batch)| other.0.get(offset) != Some(batch)).map(|(offset, _)| *offset)
     }
+}
+
+/// Puts a header with the leader epoch 0 before the checked bytes of a batch.
+fn whole_batch(base_offset: i64, checked: &[u8]) -> Vec<u8> {
+    let length = (checked.len() + CHECKSUM_AT - record::layout::LOG_OVERHEAD) as u32;
+    [&base_offset.to_be_bytes()[..], &length.to_be_bytes(), &[0, 0, 0, 0, 2], checked].concat()
 }
 
 /// Retries ListOffsets until the leader responds.

@@ -87,7 +87,8 @@ impl Expected<'_> {
             _ => return Err(format!("--allow-data-loss changes a restore of {at:?} silently")),
         }
         let decided = restored.offsets.start..restored.stable_end;
-        match committed.first_missing_from(&restored.committed, decided) {
+        let present = restored.committed.trimmed_at(start);
+        match committed.trimmed_at(start).first_missing_from(&present, decided) {
             Some(offset) => Err(format!("a restore of {at:?} silently lacks offset {offset}")),
             None => Ok(Some(restored)),
         }
