@@ -35,8 +35,16 @@ pub async fn fill_a_drive(site: &Site, nth_node: usize) -> Result<(), String> {
     let [old, new] = local();
 
     // Releases begin below the reserve and an eighth of the capacity, which includes the free bytes.
-    leave_free((8 * (RESERVE_BYTES - 1_000) + node.with_disk(|disk| disk.used())) / 7);
-    site.wait_until("a segment is released", || local() != [old, new]).await?;
+    let just_too_few = || (8 * (RESERVE_BYTES - 1_000) + node.with_disk(|disk| disk.used())) / 7;
+    let has_released = || {
+        let has_released = local() != [old, new];
+        // The program also takes what the node frees otherwise, such as a checkpoint's journal.
+        if !has_released {
+            leave_free(just_too_few());
+        }
+        has_released
+    };
+    site.wait_until("a segment is released", has_released).await?;
     sleep(OBSERVATION).await;
     let kept = local();
     // The release itself makes the checkpoint's journal grow.
