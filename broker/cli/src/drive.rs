@@ -17,6 +17,8 @@ const POLL_INTERVAL: Duration = Duration::from_millis(250);
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(10);
 /// How long a node gets to release a directory once its replicas have moved.
 const RELEASE_TIMEOUT: Duration = Duration::from_secs(120);
+/// Ends the name of a stray that the node deletes by itself once it has read its records elsewhere.
+const UNCONFIRMED_SUFFIX: &str = "-unconfirmed-stray";
 
 #[derive(Debug, Subcommand)]
 pub enum Command {
@@ -320,16 +322,18 @@ fn wait_until_released(client: &mut Client, drive: &Drive) -> Result<()> {
         let left = own.replicas.len();
         ensure!(left == 0, "{left} replicas did not move; the log of node {node} says why");
         needed.retain(|content| content.dir == own.path);
+        let may_wait = began.elapsed() < RELEASE_TIMEOUT;
         for DirContent { path, kind, .. } in &needed {
             let remedy = match kind {
                 ContentKind::SpillLog => {
                     "it is the spill log of an offline replica; bring that replica back"
                 }
+                ContentKind::Stray if path.ends_with(UNCONFIRMED_SUFFIX) && may_wait => continue,
                 ContentKind::Stray => {
                     "its records may exist nowhere else; move it away, or delete it with \
                      `millrace drive delete-stray`"
                 }
-                _ if began.elapsed() < RELEASE_TIMEOUT => continue,
+                _ if may_wait => continue,
                 ContentKind::WalCopy => {
                     "no other directory has taken this copy of a WAL; free space"
                 }
