@@ -6,7 +6,8 @@
 //! records. It is deleted only if this history has begun uploads up to its end, and
 //! - the log start offset passed it a grace period ago, or tiering was turned off with its remote
 //!   records;
-//! - or the partition has the same batches (`duplicate.rs`).
+//! - or the partition has the same batches (`duplicate.rs`). A complete upload first waits until the
+//!   listed segments reach its end: restore points count on it, although it was never committed.
 //!
 //! Every other one is reported, and gets a marker. A leader begins no upload before it has written
 //! these markers, so a segment without one that ends within the begun uploads has this history's
@@ -40,7 +41,7 @@ use crate::purge::adopt_copies;
 use crate::reindex::Reindexer;
 use crate::release::Releaser;
 use crate::schedule::Schedule;
-use crate::state::RemoteState;
+use crate::state::{RemoteState, is_uploaded, upload_start};
 use crate::store::Store;
 
 /// What the name of a segment in the bucket tells a leader.
@@ -56,6 +57,17 @@ enum Kind {
     Obsolete,
     /// Its objects decide.
     Unlisted,
+}
+
+/// What the objects of an unlisted segment tell a leader.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Comparison {
+    /// It has a record that the partition lacks.
+    Different,
+    /// It has no valid index, and the partition has its batches.
+    PartialDuplicate,
+    /// It has its index, and the partition has its batches.
+    CompleteDuplicate,
 }
 
 /// The offset up to which uploads may be this history's. Those from before format version 7 have no
@@ -135,6 +147,7 @@ impl Collector {
         let rewound = self.schedule.rewound(partition);
         let horizon = self.schedule.backup(partition.id, leader_epoch, |it| it.grace.effective());
         let mut retained_ends = Vec::new();
+        let mut awaits_uploads = false;
         let is_taken_over = names.iter().any(|it| Layout::keeps_unlisted(it));
         // A takeover has written its own.
         let mut has_inventory = is_taken_over;
@@ -166,7 +179,13 @@ impl Collector {
                 }
                 Kind::Obsolete => Ok(true),
                 Kind::Unlisted if rewound.contains(&name) => continue,
-                Kind::Unlisted => self.is_redundant(partition, bucket, dir, name).await,
+                Kind::Unlisted => match self.compare(job, name).await {
+                    Ok(Comparison::CompleteDuplicate) if self.request_replacement(job, name) => {
+                        awaits_uploads = true;
+                        continue;
+                    }
+                    comparison => comparison.map(|it| it != Comparison::Different),
+                },
             };
             let handled = match is_obsolete {
                 Ok(true) => {
@@ -237,22 +256,33 @@ impl Collector {
         if is_taken_over && outcome.is_ok() {
             needless.push(Layout::marker(&Layout::unlisted(dir)));
         }
-        bucket.delete_dirs(&needless).await.and(outcome).and(whole).map(|_| is_deferred)
+        bucket.delete_dirs(&needless).await.and(outcome).and(whole)?;
+        Ok(is_deferred || awaits_uploads)
     }
 
-    /// Whether an unlisted segment holds no record that the partition lacks.
-    async fn is_redundant(
-        &self,
-        partition: &Rc<Partition>,
-        bucket: &Bucket,
-        dir: &str,
-        name: SegmentName,
-    ) -> Result<bool, StoreError> {
+    /// Compares an unlisted segment with the partition's own records.
+    async fn compare(&self, job: Job<'_>, name: SegmentName) -> Result<Comparison, StoreError> {
+        let Job { partition, bucket, dir, .. } = job;
         let mut own = OwnRecords::new(&self.reader, &self.reindexer, partition, bucket, dir);
-        match bucket.read_index(dir, name).await? {
-            Some(index) => own.include(&index).await,
-            None => own.include_parts(name).await,
+        Ok(match bucket.read_index(dir, name).await? {
+            Some(index) if own.include(&index).await? => Comparison::CompleteDuplicate,
+            None if own.include_parts(name).await? => Comparison::PartialDuplicate,
+            Some(_) | None => Comparison::Different,
+        })
+    }
+
+    /// Makes uploads due up to the end of an unlisted segment. Returns false if the listed segments
+    /// reach it already, or if the partition is not uploaded any more.
+    fn request_replacement(&self, job: Job<'_>, name: SegmentName) -> bool {
+        let Job { partition, leader_epoch, .. } = job;
+        let is_needed = name.end_offset > upload_start(partition)
+            && is_uploaded(partition, &self.images.current());
+        if is_needed {
+            self.schedule.backup(partition.id, leader_epoch, |backup| {
+                backup.wanted_end = backup.wanted_end.max(name.end_offset);
+            });
         }
+        is_needed
     }
 
     /// Uploads the listed segments that are not `present` again, as far as they are still local.

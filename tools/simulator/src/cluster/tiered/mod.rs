@@ -20,6 +20,8 @@ mod site;
 mod slow_connection;
 pub mod sole_replica;
 mod store;
+#[cfg(test)]
+mod uncommitted_upload;
 mod workload;
 
 pub use rollback::go_back_in_time;
