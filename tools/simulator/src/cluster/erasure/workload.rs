@@ -12,6 +12,7 @@ use super::marks::{Mark, batch_of, marks_in};
 use super::{purge, search};
 use crate::cluster::client::Client;
 use crate::cluster::features::Feature;
+use crate::cluster::lost_replicas::operator;
 use crate::cluster::partition_view::PartitionView;
 use crate::cluster::plan::Topic;
 use crate::cluster::tiered::backup;
@@ -227,7 +228,9 @@ impl Eraser {
             }
         }
 
-        let has_absence = cluster.plan.voters >= 3 && cluster.below(2) == 0;
+        // The run may have removed voters.
+        let has_spare_voter = operator::voters(&mut self.client).await.len() >= 3;
+        let has_absence = has_spare_voter && cluster.below(2) == 0;
         if has_absence {
             cluster.nodes[cluster.below(cluster.nodes.len() as u64) as usize].kill();
         }
