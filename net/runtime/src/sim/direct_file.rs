@@ -43,7 +43,8 @@ impl DirectFile {
     pub async fn write_zeros(&self, mut pos: u64, len: u64) -> io::Result<()> {
         let mut transfer = Transfer::write(Arc::clone(self.queue()), len);
         while let Some(piece) = transfer.next_piece().await {
-            self.write_and_sync(pos, &[vec![0; piece].into()]).await?;
+            let written = self.write_and_sync(pos, &[vec![0; piece].into()]).await;
+            written.inspect_err(|_| self.handle.note_failed_zeros())?;
             pos += piece as u64;
         }
         Ok(())

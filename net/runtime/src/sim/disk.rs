@@ -58,6 +58,7 @@ pub struct Disk {
     operations: u64,
     /// The pattern of the paths whose syncs are counted, and their number.
     counted_syncs: Option<(&'static str, u64)>,
+    pub(super) has_failed_zeros: bool,
     crash_at: Option<(u64, Crash)>,
     pub(super) observer: Option<Rc<dyn DiskObserver>>,
     pub(super) drives: BTreeMap<PathBuf, Rc<Drive>>,
@@ -73,6 +74,7 @@ impl Disk {
             rules: Vec::new(),
             operations: 0,
             counted_syncs: None,
+            has_failed_zeros: false,
             crash_at: None,
             observer: None,
             drives: BTreeMap::new(),
@@ -118,6 +120,11 @@ impl Disk {
     /// The syncs since [`Disk::count_syncs`].
     pub fn counted_syncs(&self) -> u64 {
         self.counted_syncs.map_or(0, |(_, count)| count)
+    }
+
+    /// Whether a direct write of zeros has failed since the last call.
+    pub fn take_failed_zeros(&mut self) -> bool {
+        std::mem::take(&mut self.has_failed_zeros)
     }
 
     /// Counts a sync of `path` that is about to begin.

@@ -153,6 +153,10 @@ impl Handle {
         self.disk.borrow().room_at(&self.path, growth)
     }
 
+    pub fn note_failed_zeros(&self) {
+        self.disk.borrow_mut().has_failed_zeros = true;
+    }
+
     /// On a disk with ordered metadata a finished sync covers the names, too.
     pub fn synced(&self) {
         self.disk.borrow_mut().file_synced();

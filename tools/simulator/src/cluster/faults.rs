@@ -397,6 +397,7 @@ fn fail_sync(index: usize, node: &NodeHandle) -> Option<After> {
         error: std::io::ErrorKind::Other,
         times: 1,
     };
+    node.with_disk(|disk| disk.take_failed_zeros());
     node.with_disk(|disk| disk.fail(rule));
     Some(After::Synced(index))
 }
@@ -464,7 +465,7 @@ async fn end(cluster: &Cluster, after: After) {
     }
 }
 
-/// A node must exit at the first failed WAL sync; its unsynced data is then lost.
+/// A node must exit at the first failed sync of WAL frames; its unsynced data is then lost.
 async fn check_exit_after_failed_sync(cluster: &Cluster, index: usize) {
     let node = &cluster.nodes[index];
     if node.with_disk(|disk| disk.rules()) > 0 {
@@ -472,6 +473,10 @@ async fn check_exit_after_failed_sync(cluster: &Cluster, index: usize) {
     }
     match ends_within(node, EXIT_TIMEOUT).await {
         true => cluster.mark("a failed sync stopped a node"),
+        // The sync was that of an erasure. Its file has no frame that is needed, and is deleted.
+        false if node.with_disk(|disk| disk.take_failed_zeros()) => {
+            return cluster.mark("a failed sync cost only a released WAL file");
+        }
         false => cluster.violation("a node continued after a failed WAL sync".to_owned()),
     }
     cluster.take_exit_error(index);
