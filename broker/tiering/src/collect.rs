@@ -8,6 +8,7 @@
 //!   records;
 //! - or the partition has the same batches (`duplicate.rs`). A complete upload first waits until the
 //!   listed segments reach its end: restore points count on it, although it was never committed.
+//!   If another history's segments continue it, it counts as one of them.
 //!
 //! Every other one is reported, and gets a marker. A leader begins no upload before it has written
 //! these markers, so a segment without one that ends within the begun uploads has this history's
@@ -147,7 +148,7 @@ impl Collector {
         let rewound = self.schedule.rewound(partition);
         let horizon = self.schedule.backup(partition.id, leader_epoch, |it| it.grace.effective());
         let mut retained_ends = Vec::new();
-        let mut awaits_uploads = false;
+        let mut uncommitted = Vec::new();
         let is_taken_over = names.iter().any(|it| Layout::keeps_unlisted(it));
         // A takeover has written its own.
         let mut has_inventory = is_taken_over;
@@ -180,8 +181,10 @@ impl Collector {
                 Kind::Obsolete => Ok(true),
                 Kind::Unlisted if rewound.contains(&name) => continue,
                 Kind::Unlisted => match self.compare(job, name).await {
-                    Ok(Comparison::CompleteDuplicate) if self.request_replacement(job, name) => {
-                        awaits_uploads = true;
+                    Ok(Comparison::CompleteDuplicate)
+                        if name.end_offset > upload_start(partition) =>
+                    {
+                        uncommitted.push(name);
                         continue;
                     }
                     comparison => comparison.map(|it| it != Comparison::Different),
@@ -194,20 +197,30 @@ impl Collector {
                 }
                 Ok(false) => {
                     unknown.push(name);
-                    let mark = async {
-                        if !has_inventory {
-                            record_inventory(bucket, dir, None).await?;
-                            has_inventory = true;
-                        }
-                        bucket.keep(&name.dir(dir)).await
-                    };
-                    mark.await
+                    mark(job, name, &mut has_inventory).await
                 }
                 Err(error) => Err(error),
             };
             are_others_marked &= handled.is_ok() || !matches!(kind, Kind::Later | Kind::Foreign);
             outcome = outcome.and(handled);
         }
+
+        // From the last one back, because each may be the next link of another history's chain.
+        let mut awaits_uploads = false;
+        for &name in uncommitted.iter().rev() {
+            if unknown.iter().any(|it| (it.base_offset..it.end_offset).contains(&name.end_offset)) {
+                unknown.push(name);
+                let handled = mark(job, name, &mut has_inventory).await;
+                are_others_marked &= handled.is_ok();
+                outcome = outcome.and(handled);
+            } else if self.request_replacement(job, name) {
+                awaits_uploads = true;
+            } else {
+                garbage.push(name.dir(dir));
+            }
+        }
+        unknown.sort_unstable();
+
         let (own_backups, mut unknown_backups) = GenerationName::split_by_marker(&names);
         let number_max = own_backups.iter().chain(&unknown_backups).map(|it| it.number).max();
         for name in own_backups.iter().filter(|_| is_taken_over) {
@@ -271,18 +284,18 @@ impl Collector {
         })
     }
 
-    /// Makes uploads due up to the end of an unlisted segment. Returns false if the listed segments
-    /// reach it already, or if the partition is not uploaded any more.
+    /// Makes uploads due up to the end of an unlisted segment, unless the partition is not uploaded any
+    /// more. Returns whether it did.
     fn request_replacement(&self, job: Job<'_>, name: SegmentName) -> bool {
         let Job { partition, leader_epoch, .. } = job;
-        let is_needed = name.end_offset > upload_start(partition)
-            && is_uploaded(partition, &self.images.current());
-        if is_needed {
-            self.schedule.backup(partition.id, leader_epoch, |backup| {
-                backup.wanted_end = backup.wanted_end.max(name.end_offset);
-            });
+        if !is_uploaded(partition, &self.images.current()) {
+            return false;
         }
-        is_needed
+
+        self.schedule.backup(partition.id, leader_epoch, |backup| {
+            backup.wanted_end = backup.wanted_end.max(name.end_offset);
+        });
+        true
     }
 
     /// Uploads the listed segments that are not `present` again, as far as they are still local.
@@ -351,6 +364,15 @@ impl Collector {
         }
         Ok(())
     }
+}
+
+/// Marks a segment as another history's. A collection writes an inventory before its first marker.
+async fn mark(job: Job<'_>, name: SegmentName, has_inventory: &mut bool) -> Result<(), StoreError> {
+    if !*has_inventory {
+        record_inventory(job.bucket, job.dir, None).await?;
+        *has_inventory = true;
+    }
+    job.bucket.keep(&name.dir(job.dir)).await
 }
 
 /// The inventories among the entries of a partition's directory, once that has no upload.

@@ -112,6 +112,8 @@ impl Scenario {
             .await?;
         let end = TOPICS.map(|topic| self.end(0, topic)).into_iter().max().unwrap_or(0);
         site.wait_until("a later point is complete", || self.has_complete_point(end)).await?;
+        // The new leaders delete what they take for obsolete.
+        sleep(STAGE_TIME).await;
 
         let objects = site.store.state().objects.clone();
         self.list(&objects)?.into_iter().try_for_each(|point| self.check(&objects, point))
@@ -120,6 +122,9 @@ impl Scenario {
     /// The first node misses records, and is then the only replica.
     async fn lose_replicas(&self, fork: Fork) -> Result<(), String> {
         let site = &self.site;
+        if self.world.random_below(2) == 0 {
+            self.wait_for_upload_as_follower().await?;
+        }
         site.nodes[0].kill();
         self.write_records_to_lose().await?;
         site.nodes[1..REPLICAS_MAX].iter().for_each(|node| node.kill());
@@ -132,6 +137,18 @@ impl Scenario {
             Fork::UncleanElection => self.elect().await,
             _ => recover(&self.world, site).await,
         }
+    }
+
+    /// Returns when the first node knows that an upload has begun, and not that it is committed.
+    async fn wait_for_upload_as_follower(&self) -> Result<(), String> {
+        let site = &self.site;
+        site.nodes[0].kill();
+        sleep(STAGE_TIME).await;
+        site.start_node(0);
+        sleep(CHECK_INTERVAL).await;
+
+        let before = site.indexes();
+        site.wait_for_indexes(|now| now.iter().any(|it| !before.contains(it))).await
     }
 
     /// The first recovery belongs to the earlier history: it loses no record.
@@ -326,7 +343,7 @@ mod tests {
     use super::*;
 
     fn run_seeds(fork: Fork) {
-        for seed in 1..=4 {
+        for seed in 1..=6 {
             let world = World::with_seed(seed);
             let inner = world.clone();
             assert_eq!(world.run(async move { run(&inner, fork).await }), Ok(()), "seed {seed}");

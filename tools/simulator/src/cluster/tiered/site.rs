@@ -35,6 +35,8 @@ use crate::wire::Connection;
 
 /// The time within which a healthy site does what it is asked for.
 const TIMEOUT: Duration = Duration::from_secs(90);
+/// Shorter than a request to the store.
+const STORE_POLL_INTERVAL: Duration = Duration::from_micros(200);
 /// The size of a batch's header, which its records follow.
 const BATCH_HEADER_BYTES: usize = 61;
 const TOPIC_RESOURCE: i8 = 2;
@@ -135,6 +137,22 @@ impl Site {
             }
         };
         timeout(TIMEOUT, wait).await.map_err(|_| format!("waited in vain until {what}"))
+    }
+
+    /// The keys of the indexes of the remote segments. An upload writes its index last.
+    pub fn indexes(&self) -> Vec<String> {
+        let is_index = |key: &&String| key.ends_with("/index") && !key.contains("/backup-");
+        self.store.state().objects.keys().filter(is_index).cloned().collect()
+    }
+
+    /// Returns as soon as the indexes meet a condition, which is before a node can react to that.
+    pub async fn wait_for_indexes(&self, is_met: impl Fn(&[String]) -> bool) -> Result<(), String> {
+        let wait = async {
+            while !is_met(&self.indexes()) {
+                sleep(STORE_POLL_INTERVAL).await;
+            }
+        };
+        timeout(TIMEOUT, wait).await.map_err(|_| format!("the store keeps {:?}", self.indexes()))
     }
 
     /// Sends a request to random nodes until `accept` takes a response.
