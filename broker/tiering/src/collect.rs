@@ -37,7 +37,7 @@ use crate::changes::Changes;
 use crate::duplicate::OwnRecords;
 use crate::findings::{Finding, Findings};
 use crate::grace::Horizon;
-use crate::inventory::record_inventory;
+use crate::inventory::{is_in_inventory, record_inventory};
 use crate::purge::adopt_copies;
 use crate::reindex::Reindexer;
 use crate::release::Releaser;
@@ -180,6 +180,10 @@ impl Collector {
                 }
                 Kind::Obsolete => Ok(true),
                 Kind::Unlisted if rewound.contains(&name) => continue,
+                Kind::Unlisted if self.awaits_replacement(job, name) => {
+                    uncommitted.push(name);
+                    continue;
+                }
                 Kind::Unlisted => match self.compare(job, name).await {
                     Ok(Comparison::CompleteDuplicate)
                         if name.end_offset > upload_start(partition) =>
@@ -208,7 +212,11 @@ impl Collector {
         // From the last one back, because each may be the next link of another history's chain.
         let mut awaits_uploads = false;
         for &name in uncommitted.iter().rev() {
-            if unknown.iter().any(|it| (it.base_offset..it.end_offset).contains(&name.end_offset)) {
+            let is_continued =
+                unknown.iter().any(|it| (it.base_offset..it.end_offset).contains(&name.end_offset));
+            // An upload that is younger than the fork only uses the same offsets.
+            if is_continued && (has_inventory || is_in_inventory(bucket, dir, &names, name).await?)
+            {
                 unknown.push(name);
                 let handled = mark(job, name, &mut has_inventory).await;
                 are_others_marked &= handled.is_ok();
@@ -294,8 +302,21 @@ impl Collector {
 
         self.schedule.backup(partition.id, leader_epoch, |backup| {
             backup.wanted_end = backup.wanted_end.max(name.end_offset);
+            backup.to_replace.insert(name);
         });
         true
+    }
+
+    /// Whether this leader has compared an unlisted segment already, and has yet to replace it.
+    fn awaits_replacement(&self, job: Job<'_>, name: SegmentName) -> bool {
+        let uploaded_end = upload_start(job.partition);
+        let awaits = self.schedule.backup(job.partition.id, job.leader_epoch, |backup| {
+            if name.end_offset <= uploaded_end {
+                backup.to_replace.remove(&name);
+            }
+            backup.to_replace.contains(&name)
+        });
+        awaits == Some(true)
     }
 
     /// Uploads the listed segments that are not `present` again, as far as they are still local.

@@ -1,6 +1,7 @@
 //! Records which uploads a history has left, before they are marked or joined by another's.
 
-use remote_log::{Inventory, InventoryName, StoreError, encode_object};
+use bytes::Bytes;
+use remote_log::{Inventory, InventoryName, SegmentName, StoreError, decode_object, encode_object};
 use runtime::task::compute;
 
 use crate::bucket::Bucket;
@@ -20,4 +21,21 @@ pub(crate) async fn record_inventory(
     let Some(bytes) = compute(encode).await else { return Ok(()) };
     let name = fork.map_or(InventoryName::Marking(record::crc32c(&bytes)), InventoryName::Fork);
     bucket.put_unconfirmed(&name.key(dir), bytes).await
+}
+
+/// Whether one of the inventories among the `entries` of a partition's `dir` names a remote segment.
+pub(crate) async fn is_in_inventory(
+    bucket: &Bucket,
+    dir: &str,
+    entries: &[String],
+    segment: SegmentName,
+) -> Result<bool, StoreError> {
+    for name in entries.iter().filter_map(|it| InventoryName::parse(it)) {
+        let decode = |bytes: Bytes| decode_object::<Inventory>(&bytes).ok();
+        let inventory = bucket.read_valid(&name.key(dir), None, decode).await?;
+        if inventory.is_some_and(|it| it.0.contains(&(None, segment))) {
+            return Ok(true);
+        }
+    }
+    Ok(false)
 }

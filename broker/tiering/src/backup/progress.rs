@@ -6,7 +6,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use partition::{Hold, PartitionState};
-use remote_log::GenerationName;
+use remote_log::{GenerationName, SegmentName};
 use replica::Partition;
 use runtime::time::Instant;
 
@@ -71,6 +71,8 @@ pub(crate) struct BackupProgress {
     pub last_uploads: Option<LastUploads>,
     /// Uploads are due until they reach this offset.
     pub wanted_end: i64,
+    /// The complete but uncommitted remote segments that this leader has found to match its log.
+    pub to_replace: BTreeSet<SegmentName>,
     /// The generations without a marker in the last listing, until they are surveyed.
     pub listed: Option<Vec<GenerationName>>,
     /// The greatest number in any listing, so that a new name exceeds those with a marker too.
@@ -101,6 +103,7 @@ impl BackupProgress {
             omissions: Omissions::default(),
             last_uploads: None,
             wanted_end: 0,
+            to_replace: BTreeSet::new(),
             listed: None,
             number_max: 0,
             surveyed: None,
