@@ -5,7 +5,7 @@ use std::time::Duration;
 use remote_log::{GenerationName, SegmentName};
 use runtime::time::Instant;
 
-/// A purge that nobody polls for this long is dropped, so that the grace period applies again.
+/// A purge that is not polled for this long is dropped, so that the grace period applies again.
 const POLL_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// A purge that is not finished.
