@@ -1,7 +1,6 @@
 //! Records which uploads a history has left, before they are marked or joined by another's.
 
-use bytes::Bytes;
-use remote_log::{Inventory, InventoryName, SegmentName, StoreError, decode_object, encode_object};
+use remote_log::{Inventory, InventoryName, SegmentName, StoreError, encode_object};
 use runtime::task::compute;
 
 use crate::bucket::Bucket;
@@ -31,8 +30,7 @@ pub(crate) async fn is_in_inventory(
     segment: SegmentName,
 ) -> Result<bool, StoreError> {
     for name in entries.iter().filter_map(|it| InventoryName::parse(it)) {
-        let decode = |bytes: Bytes| decode_object::<Inventory>(&bytes).ok();
-        let inventory = bucket.read_valid(&name.key(dir), None, decode).await?;
+        let inventory = bucket.read_valid(&name.key(dir), None, Inventory::decode).await?;
         if inventory.is_some_and(|it| it.0.contains(&(None, segment))) {
             return Ok(true);
         }

@@ -28,7 +28,7 @@
 //! | `salvage.rs` | reads local records from any replica, and finds those that are lost |
 //! | `limits.rs`, `window.rs` | memory and rates; adapts the bytes in flight to the store's speed |
 //! | `reindex.rs` | rebuilds an index whose object is missing or corrupt |
-//! | `collect.rs`, `duplicate.rs` | delete expired segments and orphans from the bucket |
+//! | `collect.rs`, `triage.rs`, `duplicate.rs` | delete expired segments and orphans from the bucket |
 //! | `inventory.rs` | records the uploads of a history that is abandoned |
 //! | `grace.rs` | keeps obsolete objects for the restore points |
 //! | `purge/` | erases deleted records on request |
@@ -78,6 +78,7 @@ mod scheduler;
 mod shard;
 mod state;
 mod store;
+mod triage;
 mod upload;
 mod window;
 

@@ -10,7 +10,6 @@ use std::ops::Range;
 use bytes::Bytes;
 
 use crate::backup::{BackupNote, GenerationName};
-use crate::envelope::decode_object;
 use crate::history::{History, PointRecords};
 use crate::inventory::{Inventory, InventoryName, Listing};
 use crate::points::PointStore;
@@ -119,8 +118,7 @@ impl Holdings {
         match self.abandoned.entry(name) {
             Entry::Occupied(known) => Ok(known.into_mut()),
             Entry::Vacant(unknown) => {
-                let decode = |bytes: Bytes| decode_object::<Inventory>(&bytes).ok();
-                let inventory = store.read(&name.key(&self.dir), None, decode).await?;
+                let inventory = store.read(&name.key(&self.dir), None, Inventory::decode).await?;
                 let view = View::new(Some(name), &inventory.unwrap_or_default(), &self.listing);
                 Ok(unknown.insert(view))
             }

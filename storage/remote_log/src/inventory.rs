@@ -8,9 +8,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::ops::Range;
 
+use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use crate::backup::GenerationName;
+use crate::envelope::decode_object;
 use crate::layout::Layout;
 use crate::segment::SegmentName;
 
@@ -66,6 +68,11 @@ impl Inventory {
     /// The present inventory, given the objects below a partition's directory.
     pub fn of(objects: &[(String, u64)]) -> Inventory {
         Listing::parse(objects).unmarked
+    }
+
+    /// The inventory in an object, unless the object is corrupt.
+    pub fn decode(object: Bytes) -> Option<Inventory> {
+        decode_object(&object).ok()
     }
 }
 
