@@ -15,7 +15,7 @@
 //! records. Two histories that ran at once break that rule, so after a takeover every unlisted
 //! segment gets a marker.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use metadata::FormatVersion;
 use partition::PartitionState;
@@ -53,6 +53,15 @@ enum Comparison {
     PartialDuplicate,
     /// It has its index, and the partition has its batches.
     CompleteDuplicate,
+}
+
+/// What a leader knows of an upload that ends after the listed segments.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Uncommitted {
+    CompleteDuplicate,
+    /// The comparison has failed. Uploads go on, and a later collection would take it for obsolete,
+    /// so this one has to decide whether another history needs it.
+    Uncompared,
 }
 
 /// The offset up to which uploads may be this history's. Those from before format version 7 have no
@@ -101,8 +110,8 @@ pub(crate) struct Triage<'a> {
     pub garbage: Vec<String>,
     /// The segments of other histories.
     pub unknown: BTreeSet<SegmentName>,
-    /// The complete uploads that match the log, and end after the listed segments.
-    uncommitted: BTreeSet<SegmentName>,
+    /// The uploads that end after the listed segments, and are not known to differ from the log.
+    uncommitted: BTreeMap<SegmentName, Uncommitted>,
     /// The least end offset of a segment that only the grace period keeps.
     pub first_retained_end: Option<i64>,
     pub are_others_marked: bool,
@@ -125,7 +134,7 @@ impl<'a> Triage<'a> {
             markers: markers.collect(),
             garbage: Vec::new(),
             unknown: BTreeSet::new(),
-            uncommitted: BTreeSet::new(),
+            uncommitted: BTreeMap::new(),
             first_retained_end: None,
             are_others_marked: true,
             awaits_uploads: false,
@@ -209,14 +218,19 @@ impl<'a> Triage<'a> {
     ) -> Result<(), StoreError> {
         let job = self.job;
         if awaits_replacement(collector, job, name) {
-            self.uncommitted.insert(name);
+            self.uncommitted.insert(name, Uncommitted::CompleteDuplicate);
             return Ok(());
         }
 
-        match compare(collector, job, name).await? {
+        let comparison = compare(collector, job, name).await;
+        let is_replaced = name.end_offset <= upload_start(job.partition);
+        if comparison.is_err() && !is_replaced {
+            self.uncommitted.insert(name, Uncommitted::Uncompared);
+        }
+        match comparison? {
             Comparison::Different => self.mark(name).await?,
-            Comparison::CompleteDuplicate if name.end_offset > upload_start(job.partition) => {
-                self.uncommitted.insert(name);
+            Comparison::CompleteDuplicate if !is_replaced => {
+                self.uncommitted.insert(name, Uncommitted::CompleteDuplicate);
             }
             Comparison::CompleteDuplicate | Comparison::PartialDuplicate => self.discard(name),
         }
@@ -225,13 +239,19 @@ impl<'a> Triage<'a> {
 
     async fn settle_uncommitted(&mut self, collector: &Collector) -> Result<(), StoreError> {
         // From the last one back, because each may be the next link of another history's chain.
-        while let Some(name) = self.uncommitted.pop_last() {
+        while let Some((name, known)) = self.uncommitted.pop_last() {
             if self.is_continued(name).await? {
                 if let Err(error) = self.mark(name).await {
                     self.are_others_marked = false;
                     self.note_failure(error);
                 }
-            } else if request_replacement(collector, self.job, name) {
+                continue;
+            }
+            if known == Uncommitted::Uncompared {
+                continue;
+            }
+
+            if request_replacement(collector, self.job, name) {
                 self.awaits_uploads = true;
             } else {
                 self.discard(name);

@@ -40,6 +40,8 @@ pub struct State {
     pub is_full: bool,
     /// Every deletion of an upload fails.
     pub keeps_uploads: bool,
+    /// Every read of the object with this key fails.
+    pub unreadable: Option<String>,
     /// Requests reach an empty mount point.
     pub is_unmounted: bool,
     /// The store is unmounted when a node next lists the claims.
@@ -137,6 +139,9 @@ impl ObjectStore for Store {
     fn get(&self, key: &str, range: Option<Range<u64>>) -> Response<Bytes> {
         let key = key.to_owned();
         self.request(move |state| {
+            if state.unreadable.as_ref() == Some(&key) {
+                return failed("the object cannot be read");
+            }
             let object = state.objects.get(&key).ok_or(StoreError::NotFound)?;
             let within = |position: u64| object.len().min(position as usize);
             let range = range.unwrap_or(0..u64::MAX);
