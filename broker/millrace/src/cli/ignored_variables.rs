@@ -60,7 +60,7 @@ pub(super) fn check(ignored: &BTreeMap<String, String>, sources: &[&str]) -> Res
 
     let mut errors = misspelled_listeners(&settings, sources.get(1..).unwrap_or_default());
     for (name, value) in ignored {
-        if value.is_empty() || settings.values().any(|it| is_used_in(it, name, value)) {
+        if value.is_empty() || settings.iter().any(|(key, it)| is_used_in(key, it, name, value)) {
             continue;
         }
 
@@ -95,12 +95,27 @@ pub(super) fn check(ignored: &BTreeMap<String, String>, sources: &[&str]) -> Res
     if errors.is_empty() { Ok(()) } else { Err(errors.join("\n")) }
 }
 
-/// Whether a setting has the variable's placeholder, or its value in quotes: Kubernetes expands
-/// `$(NAME)` in other variables before the node sees them. `true` and `false` match by chance.
-fn is_used_in(setting: &str, name: &str, value: &str) -> bool {
-    let is_boolean = value.eq_ignore_ascii_case("true") || value.eq_ignore_ascii_case("false");
-    let is_expanded = !is_boolean && setting.contains(&format!("\"{value}\""));
+/// Whether a setting has the variable's placeholder, or is a login module with its value.
+fn is_used_in(key: &str, setting: &str, name: &str, value: &str) -> bool {
+    let is_expanded = key.ends_with("sasl.jaas.config") && is_expanded_in(setting, name, value);
     is_expanded || setting.contains(&format!(":{name}}}"))
+}
+
+/// Whether a login module has the variable's value: Kubernetes expands `$(NAME)` in other variables
+/// before the node sees them. `true`, `false` and names such as `admin` also match by chance, so the
+/// option must fit the variable if its name tells which option that is.
+fn is_expanded_in(module: &str, name: &str, value: &str) -> bool {
+    if value.eq_ignore_ascii_case("true") || value.eq_ignore_ascii_case("false") {
+        return false;
+    }
+
+    let spelled = key_of(name);
+    let expected = match key_at_end(&spelled) {
+        Some(key) => format!("{key}=\"{value}\""),
+        None if words(&spelled).any(|word| word == "users") => format!("user_{value}="),
+        None => format!("\"{value}\""),
+    };
+    module.contains(&expected)
 }
 
 /// One error for each critical override whose listener has a dot in place of `_` or `-`, which makes
@@ -291,5 +306,28 @@ mod tests {
     fn an_ignored_switch_stops_the_start_although_a_login_module_has_the_same_value() {
         let file = "sasl.jaas.config=M required useKeyTab=\"true\";";
         assert!(check_variable("MILLRACE_CONSOLE_READ_ONLY", "true", file).is_err());
+    }
+
+    #[test]
+    fn a_variable_with_users_stops_the_start_unless_a_login_module_defines_its_user() {
+        let check_with = |file| check_variable("KAFKA_CLIENT_USERS", "admin", file);
+        assert!(check_with(r#"sasl.jaas.config=M required username="admin";"#).is_err());
+        assert!(check_with(r#"sasl.jaas.config=M required user_admin2="admin";"#).is_err());
+
+        let defined = r#"sasl.jaas.config=M required username="admin" user_admin="a";"#;
+        assert_eq!(check_with(defined), Ok(()));
+    }
+
+    #[test]
+    fn a_quoted_value_outside_a_login_module_does_not_hide_an_ignored_variable() {
+        assert!(check_variable("KAFKA_ADMIN_PASSWORD", "a", r#"broker.rack="a""#).is_err());
+    }
+
+    #[test]
+    fn a_login_module_hides_an_ignored_key_only_if_it_has_that_key_as_an_option() {
+        let file = r#"sasl.jaas.config=M required user_a="a" ssl.truststore.password="b";"#;
+        assert!(check_variable("MILLRACE_SUPER_USERS", "a", file).is_err());
+        assert!(check_variable("MY_SSL_TRUSTSTORE_PASSWORD", "a", file).is_err());
+        assert_eq!(check_variable("MY_SSL_TRUSTSTORE_PASSWORD", "b", file), Ok(()));
     }
 }
