@@ -2,7 +2,7 @@
 //! (`hosting/handover.rs`).
 
 use std::cell::RefCell;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 
 use metadata::PartitionId;
@@ -12,12 +12,10 @@ use runtime::sync::Notify;
 
 use crate::format::entry;
 
-/// A shard's part in the handover of one partition.
+/// A shard's part in the handover of a partition that the old shard has released.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Stage {
-    /// The partition belongs here, and its old shard still has it.
-    Arriving,
-    /// It is open here, and the old shard's checkpoint still lists it.
+    /// The partition is open here, and the old shard's checkpoint still lists it.
     Arrived,
     /// It has left, and this shard's checkpoint still lists it, with its spill log if it has one.
     Departed { spill: Option<PathBuf> },
@@ -26,6 +24,9 @@ pub(crate) enum Stage {
 /// The handovers in progress on one shard.
 #[derive(Default)]
 pub struct HandoverStages {
+    /// The partitions that this shard requests from others. One that is reassigned back may still
+    /// be in the stage [`Stage::Departed`].
+    arriving: RefCell<BTreeSet<PartitionId>>,
     stages: RefCell<BTreeMap<PartitionId, Stage>>,
     advanced: Notify,
 }
@@ -33,18 +34,19 @@ pub struct HandoverStages {
 impl HandoverStages {
     /// Whether the partition belongs to this shard and another shard still has it.
     pub(crate) fn is_arriving(&self, id: PartitionId) -> bool {
-        self.stages.borrow().get(&id) == Some(&Stage::Arriving)
+        self.arriving.borrow().contains(&id)
     }
 
     /// Whether this shard takes part in an unfinished handover of the partition.
     pub fn is_in_progress(&self, id: PartitionId) -> bool {
-        self.stages.borrow().contains_key(&id)
+        self.is_arriving(id) || self.stages.borrow().contains_key(&id)
     }
 
     /// The number of partitions whose handover to this shard has not ended.
     pub fn incoming(&self) -> usize {
         let stages = self.stages.borrow();
-        stages.values().filter(|stage| !matches!(stage, Stage::Departed { .. })).count()
+        let arrived = stages.values().filter(|stage| **stage == Stage::Arrived).count();
+        self.arriving.borrow().len() + arrived
     }
 
     /// Waits while the partition is arriving.
@@ -63,7 +65,7 @@ impl HandoverStages {
 
     /// Whether an entry has an item of an arriving partition.
     pub(crate) fn blocks(&self, committed: &Committed) -> bool {
-        !self.stages.borrow().is_empty()
+        !self.arriving.borrow().is_empty()
             && matches!(committed.kind, EntryKind::Inline | EntryKind::Stub)
             && !Mutant::ArrivalNotAwaited.is_on()
             && entry::items(&committed.payload)
@@ -74,9 +76,19 @@ impl HandoverStages {
     pub fn departed_spills(&self) -> Vec<PathBuf> {
         let spill = |stage: &Stage| match stage {
             Stage::Departed { spill } => spill.clone(),
-            Stage::Arriving | Stage::Arrived => None,
+            Stage::Arrived => None,
         };
         self.stages.borrow().values().filter_map(spill).collect()
+    }
+
+    /// Records that this shard requests the partition from another.
+    pub(crate) fn begin_arrival(&self, id: PartitionId) {
+        self.arriving.borrow_mut().insert(id);
+    }
+
+    /// Records that the partition has arrived, or no longer belongs here.
+    pub(crate) fn end_arrival(&self, id: PartitionId) {
+        self.arriving.borrow_mut().remove(&id);
     }
 
     /// Records the stage of a handover. Waiters see it after [`HandoverStages::wake_waiters`].
@@ -84,7 +96,7 @@ impl HandoverStages {
         self.stages.borrow_mut().insert(id, stage);
     }
 
-    /// Ends this shard's part in a handover.
+    /// Ends the stage of a handover.
     pub(crate) fn end(&self, id: PartitionId) {
         self.stages.borrow_mut().remove(&id);
     }

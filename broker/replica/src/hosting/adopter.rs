@@ -108,6 +108,12 @@ impl Adopter {
             // The seal has left no batch uncommitted.
             partition.wake(state.become_follower().0);
         }
+        let lags = image.lagging.contains(image.node, placement.group, placement.id);
+        if lags && state.group() != placement.group {
+            // It may have lagged in its old group too, whose entries no longer wait for a copy.
+            partition.wake(state.change_group(placement.group));
+            partition.created_at.set(image.index);
+        }
         true
     }
 }

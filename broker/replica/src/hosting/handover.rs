@@ -10,12 +10,16 @@
 //! 3. The new shard opens the partition from that entry and serves it.
 //! 4. The new shard writes a checkpoint, and then the old shard writes one without the entry.
 //!
+//! A reassignment does not wait for a fenced node, so a later one can overtake a handover, and the
+//! shards may skip different images. The new shard therefore asks all others in turn, until it has
+//! the partition or the metadata places it elsewhere.
+//!
 //! Invariants:
 //! - At every crash point a checkpoint has the partition, and startup gives the newest entry of
 //!   any checkpoint to the shard that the metadata names. Entries count their handovers, so the
 //!   new shard's is always the newer one.
-//! - Until step 4 has ended the partition is not reassigned again, its files are not deleted, and
-//!   it is not added to this node again.
+//! - Until step 4 has ended the partition is not released again, its files are not deleted, and it
+//!   is not added to this node again.
 
 use std::collections::BTreeMap;
 use std::rc::Rc;
@@ -44,8 +48,9 @@ use crate::producers::limiter::ProducerLimiter;
 use crate::spill::spills::Spills;
 use crate::startup::recovered_logs::RecoveredLog;
 
-/// The interval for polling whether startup is complete, and the delay between checkpoint attempts.
+/// The interval for polling whether startup, or an earlier handover, is complete.
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
+/// The delay between checkpoint attempts.
 const RETRY_AFTER: Duration = Duration::from_secs(1);
 
 /// An arriving partition, as the image that assigned it here describes it.
@@ -53,7 +58,7 @@ type Arrival = (Arc<Topic>, PartitionPlacement);
 
 /// What the old shard returns.
 struct Released {
-    /// Omits partitions that the old shard had already removed.
+    /// Omits partitions that the shard does not have, or may not release.
     logs: BTreeMap<PartitionId, RecoveredLog>,
     /// The metadata index of the old shard, which explains those omissions.
     index: u64,
@@ -89,39 +94,65 @@ impl Handover {
                     && let Some(to) = delta.image.placement(new, index).filter(here)
                     && to.shard == self.shard.id
                     && from.shard != to.shard
+                    // A partition that is reassigned back may not have left, or not have arrived.
+                    && self.partitions.get(to.id).is_none()
+                    && !self.handovers.is_arriving(to.id)
                 {
-                    self.handovers.set(to.id, Stage::Arriving);
+                    self.handovers.begin_arrival(to.id);
                     by_shard.entry(from.shard).or_default().push((new.clone(), to));
                 }
             }
         }
-        let index = delta.image.index;
         for (from, arrivals) in by_shard {
             self.spawn(Class::Latency, |this| async move {
-                this.receive(from, index, arrivals).await;
+                this.receive(from, arrivals).await;
             });
         }
     }
 
-    /// Runs steps 2 to 4 for partitions of shard `from` that metadata entry `index` assigns here.
-    async fn receive(self: &Rc<Self>, from: ShardId, index: u64, arrivals: Vec<Arrival>) {
-        let ids: Vec<PartitionId> = arrivals.iter().map(|(_, placement)| placement.id).collect();
-        let asked = ids.clone();
-        let release = move |there: Rc<Self>| async move { there.release(&asked, index).await };
+    /// Receives partitions that an earlier image placed on shard `from`.
+    async fn receive(self: &Rc<Self>, from: ShardId, mut arrivals: Vec<Arrival>) {
         pause_in_simulation().await;
+        self.receive_from(from, &mut arrivals).await;
+
+        while let Some((_, placement)) = arrivals.first() {
+            self.assert_on_some_shard(placement.id).await;
+            sleep(POLL_INTERVAL).await;
+            for other in self.shards().filter(|other| *other != self.shard.id) {
+                if !arrivals.is_empty() {
+                    self.receive_from(other, &mut arrivals).await;
+                }
+            }
+        }
+    }
+
+    /// Runs steps 2 to 4 for the partitions that shard `from` releases. Leaves in `arrivals` those
+    /// that this shard still awaits.
+    async fn receive_from(self: &Rc<Self>, from: ShardId, arrivals: &mut Vec<Arrival>) {
+        let asked: Vec<PartitionId> = arrivals.iter().map(|(_, placement)| placement.id).collect();
+        let to = self.shard.id;
+        let index = self.images.current().index;
+        let release = move |there: Rc<Self>| async move { there.release(&asked, to, index).await };
         let mut released = self.on(from, release).await;
-        pause_in_simulation().await;
+        let ids: Vec<PartitionId> = released.logs.keys().copied().collect();
+        if !ids.is_empty() {
+            pause_in_simulation().await;
+        }
         self.images.wait_index(released.index).await;
+
         let (mut left, mut deleted) = (Vec::new(), Vec::new());
-        for (topic, placement) in arrivals {
+        for (topic, placement) in std::mem::take(arrivals) {
             let image = self.images.current();
-            self.handovers.set(placement.id, Stage::Arrived);
             let Some(log) = released.logs.remove(&placement.id) else {
-                let now = image.placement_by_id(placement.id);
-                let is_wanted = now.is_some_and(|now| now.replicas.contains(&image.node));
-                assert!(!is_wanted, "shard {from} did not hand over {:?}", placement.id);
+                if self.is_placed_on(placement.id, to) {
+                    arrivals.push((topic, placement));
+                } else {
+                    self.handovers.end_arrival(placement.id);
+                }
                 continue;
             };
+            self.handovers.end_arrival(placement.id);
+            self.handovers.set(placement.id, Stage::Arrived);
             let partition = self.open(&topic, &placement, log);
             // Later images may have changed, reassigned or deleted it.
             match image.topic_by_id(topic.id) {
@@ -137,9 +168,13 @@ impl Handover {
             }
             yield_if_slice_used().await;
         }
-        tracing::debug!(%from, to = %self.shard.id, partitions = ids.len(), "partitions arrived");
         self.advance();
         self.applier.apply_held();
+        if ids.is_empty() {
+            return;
+        }
+
+        tracing::debug!(%from, %to, partitions = ids.len(), "partitions arrived");
         self.reassigned.delete_removed_replicas(left);
         self.logs.delete_logs(&deleted, &self.images.current()).await;
         pause_in_simulation().await;
@@ -149,6 +184,33 @@ impl Handover {
         let arrived = ids.clone();
         self.on(from, move |there| async move { there.forget(&arrived).await }).await;
         self.end(&ids);
+    }
+
+    /// Whether this shard's image places the node's replica on `shard`.
+    fn is_placed_on(&self, id: PartitionId, shard: ShardId) -> bool {
+        let image = self.images.current();
+        let placement = image.placement_by_id(id);
+        placement.is_some_and(|it| it.shard == shard && it.replicas.contains(&image.node))
+    }
+
+    /// Panics if this shard would await the partition for ever. A shard with another image proves
+    /// nothing, because the partition may move between the responses.
+    async fn assert_on_some_shard(self: &Rc<Self>, id: PartitionId) {
+        let to = self.shard.id;
+        if !self.is_placed_on(id, to) {
+            return;
+        }
+
+        let index = self.images.current().index;
+        let lacks = move |there: Rc<Self>| async move {
+            there.shard.id == to
+                || (there.checkpointer.is_settled()
+                    && there.images.current().index == index
+                    && there.partitions.get(id).is_none()
+                    && !there.handovers.is_in_progress(id))
+        };
+        let is_lost = self.all_shards(lacks).await;
+        assert!(!is_lost, "no shard has {id:?} to hand over to shard {to}");
     }
 
     fn open(
@@ -164,12 +226,25 @@ impl Handover {
         partition
     }
 
-    /// Step 2, on the old shard.
-    async fn release(&self, ids: &[PartitionId], index: u64) -> Released {
+    /// Step 2, on the old shard, for shard `to` whose metadata has reached `index`.
+    async fn release(&self, ids: &[PartitionId], to: ShardId, index: u64) -> Released {
         self.images.wait_index(index).await;
+        self.wait_settled().await;
+        let may_release = |id: PartitionId| {
+            self.partitions.get(id).is_some()
+                && !self.handovers.is_in_progress(id)
+                && self.is_placed_on(id, to)
+        };
+        if !ids.iter().copied().any(may_release) {
+            return Released { logs: BTreeMap::new(), index: self.images.current().index };
+        }
+
         let lock = self.checkpoint().await;
         let (mut logs, mut open) = (BTreeMap::new(), Vec::new());
         for id in ids {
+            if !may_release(*id) {
+                continue;
+            }
             let Some(partition) = self.partitions.remove(*id) else { continue };
             let state = partition.flush_log().synced_state();
             let entry = log_checkpoint(&partition, state, self.images.current().format_version());
@@ -202,9 +277,7 @@ impl Handover {
 
     /// Writes a checkpoint, as soon as that is possible, and returns the maintenance lock.
     async fn checkpoint(&self) -> MaintenanceLock {
-        while !self.checkpointer.is_settled() {
-            sleep(POLL_INTERVAL).await;
-        }
+        self.wait_settled().await;
         loop {
             let lock = self.maintenance.lock().await;
             let Err(error) = self.checkpointer.checkpoint(&lock).await else {
@@ -213,6 +286,12 @@ impl Handover {
             drop(lock);
             tracing::warn!(%error, "failed to checkpoint a move between shards; will retry");
             sleep(RETRY_AFTER).await;
+        }
+    }
+
+    async fn wait_settled(&self) {
+        while !self.checkpointer.is_settled() {
+            sleep(POLL_INTERVAL).await;
         }
     }
 
@@ -244,8 +323,93 @@ impl Sharded for Handover {
 
 #[cfg(test)]
 mod tests {
+    use metadata::{Image, MetadataRecord, NodeId, PartitionRecord, RaftGroupId, RedundancyRecord};
+
     use super::*;
-    use crate::fixture::{Before, TOPIC, on_a_shard};
+    use crate::fixture::{Before, TOPIC, on_a_shard, on_two_shards};
+    use crate::shard::ReplicaShard;
+
+    /// Begins in the group of the first shard.
+    const ID: PartitionId = PartitionId { topic: TOPIC, index: 0 };
+    const SECOND_SHARD: ShardId = ShardId(1);
+    const FIRST_GROUP: RaftGroupId = RaftGroupId(1);
+    const SECOND_GROUP: RaftGroupId = RaftGroupId(2);
+
+    /// Installs an image in which a reassignment to `group` has ended without this node.
+    async fn miss_reassignment(shard: &Rc<ReplicaShard>, group: RaftGroupId) {
+        let mut image = Image::clone(&shard.images.current());
+        image.index += 1;
+        image.version += 1;
+        let partition = PartitionRecord { group, epoch_base: 20 * image.index as i64 };
+        for record in [
+            MetadataRecord::FinalizeFormat { version: FormatVersion::V15 },
+            MetadataRecord::BeginReassignment { topic: TOPIC, index: 0, to: group, id: 0 },
+            MetadataRecord::FinishReassignment { topic: TOPIC, index: 0, partition },
+            RedundancyRecord::lagging(ID, NodeId(1), true),
+        ] {
+            image.apply(&record).unwrap();
+        }
+
+        let image = Arc::new(image);
+        for to in shard.shards() {
+            let image = image.clone();
+            shard.on(to, |there| async move { there.installer.install(image).await }).await;
+        }
+    }
+
+    /// Until a shard has completed its startup, its steps of a handover wait.
+    async fn complete_startup(shard: &Rc<ReplicaShard>, of: ShardId) {
+        shard.on(of, |there| async move { there.checkpointer.drop_carried() }).await;
+    }
+
+    async fn assert_ends_on_first_shard(first: &Rc<ReplicaShard>) {
+        first.handovers.wait_ended(ID).await;
+        let has_partition = |there: Rc<ReplicaShard>| async move {
+            there.handovers.wait_ended(ID).await;
+            there.partitions.get(ID).is_some()
+        };
+        assert!(!first.on(SECOND_SHARD, has_partition).await);
+        assert_eq!(first.partitions.get(ID).unwrap().state().group(), FIRST_GROUP);
+    }
+
+    #[test]
+    fn a_partition_that_is_reassigned_back_before_its_release_stays_on_its_shard() {
+        on_two_shards(|first| async move {
+            miss_reassignment(&first, SECOND_GROUP).await;
+            miss_reassignment(&first, FIRST_GROUP).await;
+
+            complete_startup(&first, SECOND_SHARD).await;
+            first.handovers.wait_arrived(ID).await;
+            complete_startup(&first, first.shard.id).await;
+            assert_ends_on_first_shard(&first).await;
+        });
+    }
+
+    #[test]
+    fn a_partition_that_is_reassigned_back_after_its_release_returns_to_its_shard() {
+        on_two_shards(|first| async move {
+            complete_startup(&first, first.shard.id).await;
+            miss_reassignment(&first, SECOND_GROUP).await;
+            let arrived = |there: Rc<ReplicaShard>| async move {
+                there.handovers.wait_arrived(ID).await;
+            };
+            first.on(SECOND_SHARD, arrived).await;
+            assert!(first.partitions.get(ID).is_none());
+
+            miss_reassignment(&first, FIRST_GROUP).await;
+            complete_startup(&first, SECOND_SHARD).await;
+            assert_ends_on_first_shard(&first).await;
+        });
+    }
+
+    #[test]
+    fn a_lagging_replica_leaves_its_old_group_before_it_is_handed_over() {
+        on_two_shards(|first| async move {
+            miss_reassignment(&first, SECOND_GROUP).await;
+            // The applier skips the entries of any other group.
+            assert_eq!(first.partitions.get(ID).unwrap().state().group(), SECOND_GROUP);
+        });
+    }
 
     #[test]
     fn a_pending_erasure_moves_with_its_partition_below_format_version_15() {
@@ -261,7 +425,8 @@ mod tests {
             shard.partitions.get(id).unwrap().delete_records(&Before(1));
 
             let handover = &shard.installer.handover;
-            let mut released = bench.run_with(handover.release(&[id], image.index)).await;
+            let mut released =
+                bench.run_with(handover.release(&[id], shard.shard.id, image.index)).await;
             let log = released.logs.remove(&id).unwrap();
             let topic = image.topic_by_id(TOPIC).unwrap();
             let arrived = handover.open(topic, &image.placement_by_id(id).unwrap(), log);
