@@ -101,14 +101,15 @@ impl Adopter {
     fn awaits_departure(&self, image: &Image, placement: &PartitionPlacement) -> bool {
         let Some(partition) = self.partitions.get(placement.id) else { return false };
         let mut state = partition.state.borrow_mut();
-        if state.is_adding() || !placement.replicas.contains(&image.node) {
+        let lags = image.lagging.contains(image.node, placement.group, placement.id);
+        // An adding replica that lags was complete: a later reassignment has ended without it.
+        if (state.is_adding() && !lags) || !placement.replicas.contains(&image.node) {
             return false;
         }
         if state.leads() {
             // The seal has left no batch uncommitted.
             partition.wake(state.become_follower().0);
         }
-        let lags = image.lagging.contains(image.node, placement.group, placement.id);
         if lags && state.group() != placement.group {
             // It may have lagged in its old group too, whose entries no longer wait for a copy.
             partition.wake(state.change_group(placement.group));

@@ -12,7 +12,8 @@
 //!
 //! A reassignment does not wait for a fenced node, so a later one can overtake a handover, and the
 //! shards may skip different images. The new shard therefore asks all others in turn, until it has
-//! the partition or the metadata places it elsewhere.
+//! the partition or the metadata places it elsewhere. An adding replica is handed over too, if one
+//! image ends both its reassignment and a later one.
 //!
 //! Invariants:
 //! - At every crash point a checkpoint has the partition, and startup gives the newest entry of
@@ -90,16 +91,16 @@ impl Handover {
             let Some((old, new)) = change.before.zip(change.after) else { continue };
             let records = (0..).zip(old.partitions.iter().zip(new.partitions.iter()));
             for (index, _) in records.filter(|(_, (old, new))| old.group != new.group) {
-                if let Some(from) = delta.before.placement(old, index).filter(here)
-                    && let Some(to) = delta.image.placement(new, index).filter(here)
+                if let Some(to) = delta.image.placement(new, index).filter(here)
                     && to.shard == self.shard.id
-                    && from.shard != to.shard
+                    && let Some(from) = previous_shard(delta, &to)
+                    && from != to.shard
                     // A partition that is reassigned back may not have left, or not have arrived.
                     && self.partitions.get(to.id).is_none()
                     && !self.handovers.is_arriving(to.id)
                 {
                     self.handovers.begin_arrival(to.id);
-                    by_shard.entry(from.shard).or_default().push((new.clone(), to));
+                    by_shard.entry(from).or_default().push((new.clone(), to));
                 }
             }
         }
@@ -308,6 +309,21 @@ impl Handover {
     }
 }
 
+/// The shard that had this node's replica before `delta`, if any did.
+fn previous_shard(delta: &ImageDelta<'_>, to: &PartitionPlacement) -> Option<ShardId> {
+    let (before, node) = (delta.before, delta.image.node);
+    let from = before.placement_by_id(to.id)?;
+    if from.replicas.contains(&node) {
+        return Some(from.shard);
+    }
+
+    // The reassignment that added the replica has ended, and so has a later one without this node.
+    let was_added = before.is_adding_replica(to.id, node)
+        && delta.image.lagging.contains(node, to.group, to.id);
+    let reassignment = before.reassignment_of(to.id).filter(|_| was_added)?;
+    before.groups.get(&reassignment.to).map(|group| group.shard)
+}
+
 /// A handover takes milliseconds, which simulated batches, images and crashes would rarely hit.
 async fn pause_in_simulation() {
     if cfg!(simulation) && runtime::random::u64().is_multiple_of(3) {
@@ -335,19 +351,29 @@ mod tests {
     const FIRST_GROUP: RaftGroupId = RaftGroupId(1);
     const SECOND_GROUP: RaftGroupId = RaftGroupId(2);
 
+    fn begin(to: RaftGroupId) -> MetadataRecord {
+        MetadataRecord::BeginReassignment { topic: TOPIC, index: 0, to, id: 0 }
+    }
+
+    fn finish(group: RaftGroupId) -> MetadataRecord {
+        let partition = PartitionRecord { group, epoch_base: 20 };
+        MetadataRecord::FinishReassignment { topic: TOPIC, index: 0, partition }
+    }
+
     /// Installs an image in which a reassignment to `group` has ended without this node.
     async fn miss_reassignment(shard: &Rc<ReplicaShard>, group: RaftGroupId) {
+        let lagging = RedundancyRecord::lagging(ID, NodeId(1), true);
+        install(shard, &[begin(group), finish(group), lagging]).await;
+    }
+
+    /// Installs one image with these records on every shard.
+    async fn install(shard: &Rc<ReplicaShard>, records: &[MetadataRecord]) {
         let mut image = Image::clone(&shard.images.current());
         image.index += 1;
         image.version += 1;
-        let partition = PartitionRecord { group, epoch_base: 20 * image.index as i64 };
-        for record in [
-            MetadataRecord::FinalizeFormat { version: FormatVersion::V15 },
-            MetadataRecord::BeginReassignment { topic: TOPIC, index: 0, to: group, id: 0 },
-            MetadataRecord::FinishReassignment { topic: TOPIC, index: 0, partition },
-            RedundancyRecord::lagging(ID, NodeId(1), true),
-        ] {
-            image.apply(&record).unwrap();
+        image.apply(&MetadataRecord::FinalizeFormat { version: FormatVersion::V15 }).unwrap();
+        for record in records {
+            image.apply(record).unwrap();
         }
 
         let image = Arc::new(image);
@@ -408,6 +434,33 @@ mod tests {
             miss_reassignment(&first, SECOND_GROUP).await;
             // The applier skips the entries of any other group.
             assert_eq!(first.partitions.get(ID).unwrap().state().group(), SECOND_GROUP);
+        });
+    }
+
+    #[test]
+    fn an_added_replica_is_handed_over_if_the_same_image_moves_it_to_another_shard() {
+        on_two_shards(|first| async move {
+            let group = RaftGroupId(5);
+            let create = MetadataRecord::CreateRaftGroup { group, voters: vec![NodeId(2)] };
+            install(&first, &[create, begin(group), finish(group), begin(FIRST_GROUP)]).await;
+            first.reassigned.open_adding_replica(&first.images.current(), ID);
+
+            let lagging = RedundancyRecord::lagging(ID, NodeId(1), true);
+            let records = [finish(FIRST_GROUP), begin(SECOND_GROUP), finish(SECOND_GROUP), lagging];
+            install(&first, &records).await;
+            assert!(first.partitions.get(ID).is_some(), "its directory would be deleted");
+            let is_open =
+                |there: Rc<ReplicaShard>| async move { there.partitions.get(ID).is_some() };
+            assert!(!first.on(SECOND_SHARD, is_open).await, "two logs share one directory");
+
+            complete_startup(&first, first.shard.id).await;
+            complete_startup(&first, SECOND_SHARD).await;
+            let group_on_arrival = |there: Rc<ReplicaShard>| async move {
+                there.handovers.wait_ended(ID).await;
+                there.partitions.get(ID).map(|partition| partition.state().group())
+            };
+            assert_eq!(first.on(SECOND_SHARD, group_on_arrival).await, Some(SECOND_GROUP));
+            assert!(first.partitions.get(ID).is_none());
         });
     }
 
