@@ -214,7 +214,8 @@ impl ReplicaShard {
         let cold_reader = Hook::default();
         let cold_logs = Hook::default();
         let segment_errors = SegmentErrors::new(&shard, &observers);
-        let aborts = Rc::new(part!(AbortLookup: partitions, segment_errors, read_fallback));
+        let aborts =
+            Rc::new(part!(AbortLookup: partitions, backlog, segment_errors, read_fallback));
         let reader = Rc::new(part! { PartitionReader:
             shard, images, partitions, raft, aborts, segment_errors, read_fallback,
             cold_reader, log_store

@@ -18,6 +18,7 @@ use local_store::log::AbortedTransaction;
 use metadata::PartitionId;
 use record::BatchHeader;
 
+use crate::handles::backlog::Backlog;
 use crate::partitions::partition::Partition;
 use crate::partitions::table::Partitions;
 use crate::read::fallback::OtherSources;
@@ -27,6 +28,7 @@ use crate::read::segment_errors::SegmentErrors;
 /// Looks up aborted transactions.
 pub struct AbortLookup {
     pub(crate) partitions: Partitions,
+    pub(crate) backlog: Rc<Backlog>,
     pub(crate) segment_errors: Rc<SegmentErrors>,
     pub(crate) read_fallback: OtherSources,
 }
@@ -148,7 +150,14 @@ impl AbortLookup {
                 partition.follow_log_start();
                 return Err(ReadError::OutOfRange);
             }
-            Err(error) => return Err(self.segment_errors.report(partition, &error)),
+            Err(error) => {
+                // An index rebuild waits for a flush, which may be a checkpoint interval away. The
+                // lookup does not flush, so that reads never wait for the maintenance lock.
+                if error.is_deferred_roll() {
+                    self.backlog.request_flush();
+                }
+                return Err(self.segment_errors.report(partition, &error));
+            }
         };
         found.retain(|aborted| aborted.last_offset < listed_from);
         found.extend(listed);

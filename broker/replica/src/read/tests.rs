@@ -3,11 +3,14 @@
 use std::rc::{Rc, Weak};
 
 use bytes::Bytes;
+use futures_util::FutureExt;
 use futures_util::future::LocalBoxFuture;
 use local_store::log::{
     AbortedTransaction, LostRange, ReadBatches, ReadRequest, ResumePoint, keep_batches,
 };
-use metadata::{ConfigChange, ConfigResource, LeaderEpoch, MetadataRecord, Offset, PartitionId};
+use metadata::{
+    ConfigChange, ConfigResource, FormatVersion, LeaderEpoch, MetadataRecord, Offset, PartitionId,
+};
 use partition::SourceOffsets;
 use record::{BatchHeader, EndTxnMarker};
 use runtime::time::Instant;
@@ -180,6 +183,33 @@ fn a_compacted_replica_gives_no_outcomes_for_the_batches_of_another_one() {
         assert_eq!(ask(true).await, Ok(Vec::new()));
         fetch(&bench, "compact", false).await.unwrap();
         assert_eq!((ask(true).await, ask(false).await), (Err(ReadError::Storage), Ok(Vec::new())));
+    });
+}
+
+#[test]
+fn a_lookup_whose_index_rebuild_waits_for_an_extent_requests_a_flush() {
+    on_a_shard(|bench| async move {
+        let shard = &bench.shard;
+        let partition = shard.partitions.get(ID).unwrap();
+        // The active segment's transaction index lacks the abort.
+        store(&bench, transactional_batch(), false).await;
+        bench.change(&[MetadataRecord::FinalizeFormat { version: FormatVersion::V6 }]).await;
+        bench.write_value(0, 1_000, &vec![0; MIB / 2]).await;
+        assert_eq!(shard.shard.metrics.produce_extents.get(), 1);
+
+        // The fixture has no flush task, so the test consumes the wakeup from the first write.
+        let take_wakeup = || shard.backlog.wait_until_flush_due().now_or_never().is_some();
+        take_wakeup();
+        assert!(!take_wakeup());
+
+        let query = AbortQuery { offsets: 0..1, must_be_stable: true };
+        assert_eq!(shard.aborts.in_replica(&partition, &query).await, Err(ReadError::Storage));
+        assert!(take_wakeup(), "lookups fail until the checkpoint interval ends");
+
+        shard.flusher.flush().await.unwrap();
+        let found = shard.aborts.in_replica(&partition, &query).await.unwrap();
+        let offsets: Vec<_> = found.iter().map(|it| (it.first_offset, it.last_offset)).collect();
+        assert_eq!(offsets, [(0, 5)]);
     });
 }
 

@@ -106,6 +106,11 @@ impl LogError {
         )
     }
 
+    /// Whether the active segment must be rolled, and cannot be until its extents are appended.
+    pub fn is_deferred_roll(&self) -> bool {
+        matches!(self, LogError::Io { operation: "roll", kind: io::ErrorKind::WouldBlock, .. })
+    }
+
     /// Whether a file is corrupt or truncated.
     pub(crate) fn is_corruption(&self) -> bool {
         matches!(self, LogError::Corrupt { .. } | LogError::Truncated { .. })
