@@ -1,11 +1,13 @@
 //! Guarantees of the simulated world.
 
 use std::cell::{Cell, RefCell};
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::path::{Path, PathBuf};
 use std::rc::Rc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use runtime::fs::{self, File, OpenOptions};
+use runtime::fs::{self, File, Mirror, OpenOptions};
 use runtime::net::TcpStream;
 use runtime::shards::{Context, ShardId};
 use runtime::sim::{DiskFaults, World, WorldOptions};
@@ -240,4 +242,36 @@ fn node_clocks_have_the_configured_offset_and_drift() {
 #[should_panic(expected = "deadlock: no runnable tasks")]
 fn a_deadlock_is_found() {
     World::with_seed(16).run(std::future::pending::<()>());
+}
+
+#[test]
+fn a_mirror_of_a_failed_world_is_not_mounted_in_the_next() {
+    const MOUNT_POINT: &str = "/a/wal";
+
+    let world = World::with_seed(17);
+    let inside = world.clone();
+    world.run(async move {
+        let copies = [PathBuf::from("/b/wal")];
+        fs::mark_as_copy(&copies[0], 0).await.unwrap();
+        let mirror = Mirror::mount(Path::new(MOUNT_POINT), &copies, 0).await.unwrap();
+        assert!(fs::mirror_at(Path::new(MOUNT_POINT)).is_some());
+
+        // Like the tasks of a cluster, this task keeps its world alive.
+        let hold = async move {
+            let _world = inside;
+            let _mirror = mirror;
+            std::future::pending::<()>().await;
+        };
+        spawn(Class::Latency, hold).detach();
+    });
+
+    let failed: std::thread::Result<()> = catch_unwind(AssertUnwindSafe(move || {
+        let _world = world;
+        panic!("a check failed");
+    }));
+    assert!(failed.is_err());
+
+    let next = World::with_seed(18);
+    let is_mounted = next.run(async { fs::mirror_at(Path::new(MOUNT_POINT)).is_some() });
+    assert!(!is_mounted, "the next world sees the mirror of the failed world");
 }

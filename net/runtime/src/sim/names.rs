@@ -113,6 +113,12 @@ pub async fn is_mount_point(path: &Path) -> io::Result<bool> {
 }
 
 /// Identifies the machine whose paths the caller sees.
+///
+/// The node's index is not enough: a world that panics is not torn down, so its mirrors are still
+/// mounted when the next world runs on the thread.
 pub fn machine() -> usize {
-    super::kernel::Kernel::current().location().node
+    let kernel = super::kernel::Kernel::current();
+    let node = kernel.location().node;
+    let nodes = kernel.nodes.borrow();
+    nodes[node].machine
 }

@@ -4,6 +4,7 @@ use std::cell::{Cell, RefCell};
 use std::future::Future;
 use std::net::{IpAddr, Ipv4Addr};
 use std::rc::Rc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 
 use super::disk::Disk;
 use super::disk_faults::DiskFaults;
@@ -15,6 +16,8 @@ use crate::task::Class;
 
 /// Milliseconds since the Unix epoch at virtual time zero: 2026-01-01.
 const EPOCH_MS: i64 = 1_767_225_600_000;
+
+static NEXT_MACHINE: AtomicUsize = AtomicUsize::new(0);
 
 /// How a node crashes.
 #[derive(Copy, Clone, Debug, PartialEq, Eq)]
@@ -28,6 +31,9 @@ pub enum Crash {
 /// The kernel's state of a node.
 pub(super) struct Node {
     pub name: String,
+    /// Unique among the nodes of all worlds. The seed does not determine it, so a run may only
+    /// compare it for equality.
+    pub machine: usize,
     pub incarnation: u64,
     pub running: bool,
     /// False from a power cut to the next start: the machine does not respond.
@@ -60,6 +66,7 @@ impl Node {
     fn new(name: &str, faults: DiskFaults) -> Node {
         Node {
             name: name.to_owned(),
+            machine: NEXT_MACHINE.fetch_add(1, Ordering::Relaxed),
             incarnation: 0,
             running: false,
             powered: true,
