@@ -66,7 +66,7 @@ pub fn markdown(results: &Results) -> String {
         Block::Text(text) => text + "\n\n",
         Block::Grid(mut lines) => {
             let mut table = Table::new();
-            table.load_preset(presets::ASCII_MARKDOWN).set_header(lines.remove(0)).add_rows(lines);
+            table.load_style(presets::ASCII_MARKDOWN).set_header(lines.remove(0)).add_rows(lines);
             format!("{table}\n\n")
         }
         Block::List(items) => format!("- {}\n\n", items.join("\n- ")),

@@ -159,7 +159,7 @@ mod tests {
             peer: "10.0.0.1:9".parse().unwrap(),
             frame: Bytes::from_static(b"ab"),
         };
-        let bytes = postcard::to_allocvec(&Forwarded::of(request)).unwrap();
+        let bytes = postcard::to_vec(&Forwarded::of(request)).unwrap();
         assert_eq!(bytes, b"\x01L\x06Node:1\0\0\x01\x01\0\x0a\0\0\x01\x09\x02ab");
         assert_eq!(postcard::from_bytes::<Forwarded>(&bytes).unwrap().frame.0, "ab");
     }

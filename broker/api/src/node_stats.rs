@@ -144,7 +144,7 @@ mod tests {
     #[test]
     fn the_bytes_of_the_call_and_its_response_are_unchanged() {
         let call = StatsCall(Query::Groups(Some("g".to_owned())));
-        assert_eq!(postcard::to_allocvec(&call).unwrap(), b"\x02\x01\x01g");
+        assert_eq!(postcard::to_vec(&call).unwrap(), b"\x02\x01\x01g");
         let shard =
             ShardLoad { busy_us: 1, requests: 2, produce_bytes: 3, fetch_bytes: 4, partitions: 5 };
         let load = NodeLoad {
@@ -165,7 +165,7 @@ mod tests {
             b"\x01\x01g\x01k\x01s\x02\x01\x01t\x02\x01\x03\0",
         ];
         assert_eq!(
-            postcard::to_allocvec(&NodeStats { load, topics, groups }).unwrap(),
+            postcard::to_vec(&NodeStats { load, topics, groups }).unwrap(),
             expected.concat()
         );
     }

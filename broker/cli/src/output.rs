@@ -17,7 +17,7 @@ use std::os::fd::AsFd;
 /// header.
 pub fn table(columns: &[&str], rows: impl IntoIterator<Item = Vec<String>>) -> Result<()> {
     let mut table = Table::new();
-    table.load_preset(NOTHING);
+    table.load_style(NOTHING);
     table.set_header(columns.to_vec());
     for row in rows {
         table.add_row(row.iter().map(|cell| printable(cell)));

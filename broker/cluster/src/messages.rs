@@ -36,7 +36,7 @@ pub const INVALID_RESPONSE: u16 = 21;
 
 /// Encodes a message.
 pub fn encode<T: Serialize>(message: &T) -> bytes::Bytes {
-    let bytes = postcard::to_allocvec(message);
+    let bytes = postcard::to_vec(message);
     bytes.expect("messages have no unserialisable types").into()
 }
 

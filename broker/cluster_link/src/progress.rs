@@ -99,7 +99,7 @@ mod tests {
     #[test]
     fn the_call_and_its_response_keep_their_bytes() {
         let partitions = vec![PartitionId { topic: TopicId([9; 16]), index: 1 }];
-        let call = postcard::to_allocvec(&ProgressCall { link: "l".into(), partitions }).unwrap();
+        let call = postcard::to_vec(&ProgressCall { link: "l".into(), partitions }).unwrap();
         assert_eq!(call, [&b"\x01l\x01"[..], &[9; 16], &[2]].concat());
         let progress = Progress {
             high_watermark: 2,
@@ -108,6 +108,6 @@ mod tests {
             is_verified: true,
             error: Some("e".into()),
         };
-        assert_eq!(postcard::to_allocvec(&progress).unwrap(), [4, 2, 1, 6, 1, 1, 1, b'e']);
+        assert_eq!(postcard::to_vec(&progress).unwrap(), [4, 2, 1, 6, 1, 1, 1, b'e']);
     }
 }

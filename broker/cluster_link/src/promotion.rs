@@ -378,8 +378,8 @@ mod tests {
     #[test]
     fn the_call_and_its_response_keep_their_bytes() {
         let call = DrainCall { link: "l".into(), topics: vec!["t".into()], force: true };
-        assert_eq!(postcard::to_allocvec(&call).unwrap(), b"\x01l\x01\x01t\x01");
+        assert_eq!(postcard::to_vec(&call).unwrap(), b"\x01l\x01\x01t\x01");
         let response: <DrainCall as PeerCall>::Response = Err(not_drained("e"));
-        assert_eq!(postcard::to_allocvec(&response).unwrap(), b"\x01\x04\x01e");
+        assert_eq!(postcard::to_vec(&response).unwrap(), b"\x01\x04\x01e");
     }
 }

@@ -26,7 +26,9 @@ impl HttpDrain {
     /// Counts a request, unless the node is stopping.
     pub fn accept(self: &Arc<Self>) -> Option<AcceptedRequest> {
         self.requests.fetch_add(1, SeqCst);
-        Some(AcceptedRequest(self.clone())).filter(|_| !self.has_begun())
+        // Dropping it ends the count, also for a rejected request.
+        let request = AcceptedRequest(self.clone());
+        (!self.has_begun()).then_some(request)
     }
 
     /// Whether the node is stopping. A request without an end of its own must end then.

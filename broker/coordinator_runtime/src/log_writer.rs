@@ -81,7 +81,7 @@ impl<S: Coordinator> CoordinatorShard<S> {
             return runtime.transactions.write_markers(markers, UNTIL_DURABLE).await.pop();
         }
         let part = AppendPart { slot: 0, partition, records: batch.bytes.clone(), missing: None };
-        let wait = Some(UNTIL_DURABLE).filter(|_| !Mutant::CommitBeforeDurable.is_on());
+        let wait = (!Mutant::CommitBeforeDurable.is_on()).then_some(UNTIL_DURABLE);
         let mut results = runtime.appender.append(vec![part], Origin::Coordinator, wait).await;
         results.pop().map(|(_, result)| result)
     }

@@ -52,7 +52,11 @@ impl<'a> LooseEvents<'a> {
 
     /// The length of the value that starts here.
     fn parse(&mut self) -> Option<usize> {
-        let rest = Some(&self.body[self.at..]).filter(|_| self.at >= self.failed_to)?;
+        if self.at < self.failed_to {
+            return None;
+        }
+
+        let rest = &self.body[self.at..];
         let mut values = Deserializer::from_slice(rest).into_iter::<IgnoredAny>();
         let Err(error) = values.next()? else { return Some(values.byte_offset()) };
         let read = rest.split_inclusive(|it| *it == b'\n').take(error.line().saturating_sub(1));

@@ -173,7 +173,7 @@ mod tests {
     fn the_bytes_of_the_records_are_unchanged() {
         let golden: [&[u8]; 3] =
             [b"\0\0\x04", b"\x01\x01TTTTTTTTTTTTTTTT\x02\x0a", b"\x02\x06\x01\x07"];
-        assert_eq!(records().map(|record| postcard::to_allocvec(&record).unwrap()), golden);
+        assert_eq!(records().map(|record| postcard::to_vec(&record).unwrap()), golden);
     }
 
     #[test]

@@ -9,6 +9,7 @@
 //! [`FormatVersion`]: crate::FormatVersion
 
 use std::collections::BTreeMap;
+use std::convert::Infallible;
 
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -24,8 +25,11 @@ pub enum FormatError {
     UnknownField(u16),
 }
 
-impl From<postcard::Error> for FormatError {
-    fn from(error: postcard::Error) -> FormatError {
+/// The error of postcard's decoding from a slice.
+pub(crate) type PostcardError = postcard::DeserializerError<postcard::UnexpectedEnd, Infallible>;
+
+impl From<PostcardError> for FormatError {
+    fn from(error: PostcardError) -> FormatError {
         FormatError::Malformed(error.to_string())
     }
 }
@@ -83,8 +87,9 @@ impl Extensions {
     }
 }
 
-fn append(value: &impl Serialize, bytes: Vec<u8>) -> Vec<u8> {
-    postcard::to_extend(value, bytes).expect("formats have no unserializable types")
+fn append(value: &impl Serialize, mut bytes: Vec<u8>) -> Vec<u8> {
+    postcard::to_extend(value, &mut bytes).expect("formats have no unserializable types");
+    bytes
 }
 
 #[cfg(test)]

@@ -330,7 +330,7 @@ mod tests {
 
     #[test]
     fn the_records_keep_their_bytes() {
-        let bytes = |record: &LinkRecord| postcard::to_allocvec(record).unwrap();
+        let bytes = |record: &LinkRecord| postcard::to_vec(record).unwrap();
         assert_eq!(bytes(&link()), b"\0\x01l\x01c\x01\x0dsasl.password\x03xyz\0\x01\x01t");
         assert_eq!(bytes(&LinkRecord::RemoveLink { name: "l".into() }), b"\x01\x01l");
         for (state, tail) in [

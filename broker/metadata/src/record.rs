@@ -241,8 +241,9 @@ pub struct ConfigChange {
 /// Encodes `records` as the payload of one control entry or one snapshot.
 pub fn encode_records(records: &[MetadataRecord]) -> Vec<u8> {
     let version = records.iter().map(MetadataRecord::format_version).max();
-    let out = vec![version.unwrap_or(FormatVersion::V1).0];
-    postcard::to_extend(records, out).expect("metadata records have no unserialisable types")
+    let mut out = vec![version.unwrap_or(FormatVersion::V1).0];
+    postcard::to_extend(records, &mut out).expect("metadata records have no unserialisable types");
+    out
 }
 
 /// Decodes what [`encode_records`] wrote.

@@ -35,7 +35,7 @@ impl EncodedRecords {
         for record in records {
             count += 1;
             format = format.max(record.format_version());
-            bytes = postcard::to_extend(&record, bytes).expect("metadata records are serialisable");
+            postcard::to_extend(&record, &mut bytes).expect("metadata records are serialisable");
         }
         EncodedRecords { count, format, bytes }
     }
@@ -51,8 +51,8 @@ impl SnapshotEncoder {
         let format = parts().map(|part| part.format).fold(FormatVersion::V1, Ord::max);
         let count: usize = parts().map(|part| part.count).sum();
         // postcard encodes a list as its length followed by its elements.
-        let mut out =
-            postcard::to_extend(&count, vec![format.0]).expect("a length is serialisable");
+        let mut out = vec![format.0];
+        postcard::to_extend(&count, &mut out).expect("a length is serialisable");
         out.reserve(parts().map(|part| part.bytes.len()).sum());
         parts().for_each(|part| out.extend_from_slice(&part.bytes));
         out

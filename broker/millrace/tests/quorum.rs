@@ -146,7 +146,7 @@ fn an_inconsistent_metadata_change_is_rejected_from_any_node() {
         let (lease, _): (u64, u64) = postcard::from_bytes(&lease.expect("a lease").1).unwrap();
         // format 1, one record: a topic of this id is deleted
         let records = [&[1_u8, 1, 4][..], &[7; 16]].concat();
-        let change = postcard::to_allocvec(&(lease, records)).unwrap();
+        let change = postcard::to_vec(&(lease, records)).unwrap();
         peers.call_address(&host, 9093, COMMIT_CHANGE, vec![change.into()], TIMEOUT).await
     });
     assert!(matches!(rejected, Err(CallError::Failed(_))), "{rejected:?}");

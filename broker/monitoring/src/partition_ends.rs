@@ -82,13 +82,10 @@ mod tests {
     fn the_call_and_its_response_keep_their_bytes() {
         let id = PartitionId { topic: TopicId([9; 16]), index: 1 };
         let call = PartitionEnds { positions: vec![(id, 2)], read_ms_max: 3 };
-        assert_eq!(
-            postcard::to_allocvec(&call).unwrap(),
-            [&[1][..], &[9; 16], &[2, 4, 3]].concat()
-        );
+        assert_eq!(postcard::to_vec(&call).unwrap(), [&[1][..], &[9; 16], &[2, 4, 3]].concat());
         let end = |next| Some(PartitionEnd { high_watermark: 5, next });
         let ends =
             vec![None, end(Next::Nothing), end(Next::Record { timestamp: 7 }), end(Next::Unknown)];
-        assert_eq!(postcard::to_allocvec(&ends).unwrap(), [4, 0, 1, 10, 0, 1, 10, 1, 14, 1, 10, 2]);
+        assert_eq!(postcard::to_vec(&ends).unwrap(), [4, 0, 1, 10, 0, 1, 10, 1, 14, 1, 10, 2]);
     }
 }

@@ -98,6 +98,6 @@ mod tests {
     #[test]
     fn the_call_keeps_its_bytes() {
         let call = SharePositions(vec![(3, "g".to_owned())]);
-        assert_eq!(postcard::to_allocvec(&call).unwrap(), [1, 6, 1, b'g']);
+        assert_eq!(postcard::to_vec(&call).unwrap(), [1, 6, 1, b'g']);
     }
 }

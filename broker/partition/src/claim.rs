@@ -52,7 +52,7 @@ impl Claim {
 
     /// The body of the claim's item in the Raft log.
     pub fn encode(&self) -> Vec<u8> {
-        postcard::to_allocvec(self).expect("a claim has only numbers")
+        postcard::to_vec(self).expect("a claim has only numbers")
     }
 
     /// Decodes the body of an item.

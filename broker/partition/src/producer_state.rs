@@ -335,12 +335,12 @@ impl ProducerStates {
         let encoded = match (dropped_ms, self.claim.committed()) {
             (_, Some(claim)) if !Mutant::ClaimNotStored.is_on() => {
                 let dropped_ms = dropped_ms.unwrap_or(NO_DROPPED_FENCE);
-                postcard::to_allocvec(&(all, transactional, dropped_ms, claim))
+                postcard::to_vec(&(all, transactional, dropped_ms, claim))
             }
-            (Some(dropped_ms), _) => postcard::to_allocvec(&(all, transactional, dropped_ms)),
+            (Some(dropped_ms), _) => postcard::to_vec(&(all, transactional, dropped_ms)),
             (None, _) if all.is_empty() => Ok(Vec::new()),
-            (None, _) if transactional.is_empty() => postcard::to_allocvec(&all),
-            (None, _) => postcard::to_allocvec(&(all, transactional)),
+            (None, _) if transactional.is_empty() => postcard::to_vec(&all),
+            (None, _) => postcard::to_vec(&(all, transactional)),
         };
         encoded.expect("producer state has no unserialisable types")
     }

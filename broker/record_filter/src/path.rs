@@ -7,7 +7,7 @@
 use crate::json::{Document, Json, QUOTED_DEPTH_MAX};
 
 /// What flattening puts between two names.
-const JOINS: [u8; 2] = [b'.', b'_'];
+const JOINS: [u8; 2] = *b"._";
 
 /// One step of a path.
 pub(crate) enum Step {

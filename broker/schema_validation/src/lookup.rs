@@ -196,7 +196,7 @@ mod tests {
     use super::*;
 
     fn encode(value: &impl Serialize) -> Vec<u8> {
-        postcard::to_allocvec(value).unwrap()
+        postcard::to_vec(value).unwrap()
     }
 
     #[test]

@@ -77,7 +77,8 @@ pub(crate) struct Request<'a> {
 }
 
 pub(crate) fn to_frame(message: &impl Serialize) -> Vec<u8> {
-    let mut frame = postcard::to_extend(message, vec![0; LENGTH_BYTES]).expect("a vector has room");
+    let mut frame = vec![0; LENGTH_BYTES];
+    postcard::to_extend(message, &mut frame).expect("a vector has room");
     let length = u32::try_from(frame.len() - LENGTH_BYTES).unwrap_or(u32::MAX);
     frame[..LENGTH_BYTES].copy_from_slice(&length.to_le_bytes());
     frame

@@ -64,7 +64,7 @@ fn replay<'a>(records: impl IntoIterator<Item = &'a SecurityRecord>) -> Security
 #[test]
 fn every_record_keeps_its_bytes() {
     for (record, bytes) in golden() {
-        assert_eq!(postcard::to_stdvec(&record).unwrap(), bytes, "{record}");
+        assert_eq!(postcard::to_vec(&record).unwrap(), bytes, "{record}");
         assert_eq!(postcard::from_bytes::<SecurityRecord>(bytes).unwrap(), record);
     }
 }

@@ -160,7 +160,7 @@ fn deleting_a_topic_deletes_its_state_in_bounded_appends() {
 #[test]
 fn requests_and_responses_keep_their_bytes_between_nodes() {
     fn hex(value: &impl serde::Serialize) -> String {
-        format!("{:x}", bytes::Bytes::from(postcard::to_allocvec(value).unwrap()))
+        format!("{:x}", bytes::Bytes::from(postcard::to_vec(value).unwrap()))
     }
     let (id, epochs) = ("01".repeat(16), Epochs { state: 5, leader: 6 });
     let state = "c80101d201da010302";

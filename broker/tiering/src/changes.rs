@@ -58,7 +58,7 @@ impl Changes {
 
     /// Appends a change to the Raft log. Returns false if that is not possible now.
     fn propose(&self, partition: &Rc<Partition>, change: RemoteChange) -> bool {
-        let body = postcard::to_allocvec(&change).expect("a change has serializable types");
+        let body = postcard::to_vec(&change).expect("a change has serializable types");
         self.log_start.propose_item(partition, ItemKind::ColdLog, &body) == Ok(true)
     }
 

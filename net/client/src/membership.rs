@@ -143,7 +143,7 @@ impl Client {
         for topic in &response.replica_election_results {
             for partition in &topic.partition_result {
                 let what =
-                    || format!("elect a leader of {}-{}", &*topic.topic, partition.partition_id);
+                    || format!("elect a leader of {}-{}", *topic.topic, partition.partition_id);
                 let message = partition.error_message.as_deref();
                 let done = ClientError::check(what, partition.error_code, message);
                 unless(done, ErrorCode::ElectionNotNeeded)?;

@@ -140,7 +140,7 @@ impl Client {
         for topic in &response.responses {
             for partition in &topic.partitions {
                 let index = partition.partition_index;
-                let what = || format!("change the replicas of {}-{index}", &*topic.name);
+                let what = || format!("change the replicas of {}-{index}", *topic.name);
                 let message = text(&partition.error_message);
                 ClientError::check(what, partition.error_code, message.as_deref())?;
             }

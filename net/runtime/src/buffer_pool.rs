@@ -50,7 +50,7 @@ struct Origin {
 impl Origin {
     fn send(&self, buffer: Vec<u8>) {
         let add = |sent| Some(sent + buffer.capacity()).filter(|sent| *sent <= FREE_BYTES_MAX);
-        if self.sent_bytes.fetch_update(Ordering::Relaxed, Ordering::Relaxed, add).is_ok() {
+        if self.sent_bytes.try_update(Ordering::Relaxed, Ordering::Relaxed, add).is_ok() {
             drop(self.sender.send(buffer));
         }
     }

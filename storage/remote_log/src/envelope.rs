@@ -28,8 +28,8 @@ pub enum CorruptObject {
 
 /// Encodes an index or a catalog.
 pub fn encode_object(body: &impl Serialize) -> Bytes {
-    let header = [*MAGIC, VERSION.to_le_bytes(), [0; 4]].concat();
-    let mut bytes = postcard::to_extend(body, header).expect("objects have serializable types");
+    let mut bytes = [*MAGIC, VERSION.to_le_bytes(), [0; 4]].concat();
+    postcard::to_extend(body, &mut bytes).expect("objects have serializable types");
     let crc = record::crc32c(&bytes[HEADER_BYTES..]);
     bytes[8..HEADER_BYTES].copy_from_slice(&crc.to_le_bytes());
     bytes.into()

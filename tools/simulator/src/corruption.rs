@@ -93,7 +93,7 @@ fn frames(node: &NodeHandle, dir: &std::path::Path) -> Vec<Frame> {
     for path in files.into_iter().filter(|path| path.starts_with(dir)) {
         let content = node.with_disk(|disk| disk.read(&path)).unwrap_or_default();
         let number = path.file_stem().and_then(|name| name.to_str()?.parse().ok());
-        for (nth, block) in content.chunks_exact(BLOCK).enumerate() {
+        for (nth, block) in content.as_chunks::<BLOCK>().0.iter().enumerate() {
             let u64_at = |at: usize| u64::from_le_bytes(block[at..at + 8].try_into().expect("8"));
             let at = nth * BLOCK;
             // Check the file number and offset: a recycled file still holds frames from its last

@@ -130,8 +130,8 @@ impl Counter {
     fn read(&self) -> Result<[u64; 5]> {
         let bytes = std::fs::read(&self.counts)?;
         let mut counts = [0; 5];
-        for (count, field) in counts.iter_mut().zip(bytes.chunks_exact(8)) {
-            *count = u64::from_le_bytes(field.try_into().context("eight bytes")?);
+        for (count, field) in counts.iter_mut().zip(bytes.as_chunks().0) {
+            *count = u64::from_le_bytes(*field);
         }
         Ok(counts)
     }

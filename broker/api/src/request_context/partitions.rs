@@ -34,7 +34,7 @@ pub struct Partition {
 
 /// Work for authorized partitions, by owning shard. Almost always there is one shard, so this is a
 /// list instead of a map.
-pub struct ByShard<P>(pub(super) SmallVec<[(ShardId, Vec<P>); 1]>);
+pub struct ByShard<P>(pub(super) SmallVec<(ShardId, Vec<P>), 1>);
 
 impl<P> Default for ByShard<P> {
     fn default() -> Self {

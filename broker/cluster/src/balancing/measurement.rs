@@ -199,7 +199,7 @@ mod tests {
     #[test]
     fn the_bytes_of_a_sample_are_unchanged() {
         let golden = b"\x64\x01\x09\x08\x01TTTTTTTTTTTTTTTT\x02\x03\x04\x05";
-        assert_eq!(postcard::to_allocvec(&sample(3, 4, 5)).unwrap(), golden);
+        assert_eq!(postcard::to_vec(&sample(3, 4, 5)).unwrap(), golden);
     }
 
     #[test]

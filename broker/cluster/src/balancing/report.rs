@@ -236,6 +236,6 @@ mod tests {
             &[1, 2, 0, 1, 1, 2, 3, 4, 5, 6, 1, 1, 2, 3, 4, 5, 6],
             b"\x01\x01t\x02\x01\x02\x01\x04\x03\x04\0\x05\0",
         ];
-        assert_eq!(postcard::to_allocvec(&report).unwrap(), golden.concat());
+        assert_eq!(postcard::to_vec(&report).unwrap(), golden.concat());
     }
 }

@@ -168,10 +168,10 @@ mod tests {
     #[test]
     fn the_call_and_its_response_keep_their_bytes() {
         let call = OffsetsCall { coordinator: 3, after: Some("g".into()) };
-        assert_eq!(postcard::to_allocvec(&call).unwrap(), b"\x06\x01\x01g");
+        assert_eq!(postcard::to_vec(&call).unwrap(), b"\x06\x01\x01g");
         let partition = PartitionId { topic: TopicId([9; 16]), index: 1 };
         let page: Page = vec![("h".into(), vec![(partition, 4)])];
         let expected = [&b"\x01\x01\x01h\x01"[..], &[9; 16], &[2, 8]].concat();
-        assert_eq!(postcard::to_allocvec(&Some(page)).unwrap(), expected);
+        assert_eq!(postcard::to_vec(&Some(page)).unwrap(), expected);
     }
 }

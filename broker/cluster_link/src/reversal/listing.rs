@@ -267,12 +267,12 @@ mod tests {
     fn the_call_and_the_listing_keep_their_bytes_and_text() {
         let partition = PartitionId { topic: TopicId([9; 16]), index: 1 };
         let queries = vec![Query { partition, offset: 2, bytes_max: 3 }];
-        let call = postcard::to_allocvec(&ListingCall { reversal: Some(7), queries }).unwrap();
+        let call = postcard::to_vec(&ListingCall { reversal: Some(7), queries }).unwrap();
         assert_eq!(call, [&[1, 7, 1][..], &[9; 16], &[2, 4, 3]].concat());
         let text = "1 5 6 2 4 true 2:3:77:true:false:true:1:8:0:9";
         let listing = Listing::parse(text).unwrap();
         assert_eq!(listing.to_string(), text);
-        let bytes = postcard::to_allocvec(&listing).unwrap();
+        let bytes = postcard::to_vec(&listing).unwrap();
         assert_eq!(bytes, [2, 10, 12, 4, 8, 1, 1, 4, 6, 77, 1, 0, 1, 1, 1, 8, 0, 9]);
         for invalid in ["", "1 5 6 2 -4 true", "1 5 6 2 4 true 2:3", &text[..text.len() - 2]] {
             assert_eq!(Listing::parse(invalid), None);

@@ -93,7 +93,7 @@ mod tests {
     #[test]
     fn the_call_keeps_its_bytes() {
         let partitions = vec![PartitionId { topic: metadata::TopicId([9; 16]), index: 1 }];
-        let bytes = postcard::to_allocvec(&RemovalCall { group: "g".into(), partitions }).unwrap();
+        let bytes = postcard::to_vec(&RemovalCall { group: "g".into(), partitions }).unwrap();
         assert_eq!(bytes, [&b"\x01g\x01"[..], &[9; 16], &[2]].concat());
     }
 }

@@ -215,6 +215,6 @@ mod tests {
         let call =
             CommitCall { link: "l".into(), stamp: (7, 8), groups: vec![("g".into(), vec![at(3)])] };
         let expected = [&b"\x01l\x07\x08\x01\x01g\x01"[..], &[9; 16], &[2, 6, 0]].concat();
-        assert_eq!(postcard::to_allocvec(&call).unwrap(), expected);
+        assert_eq!(postcard::to_vec(&call).unwrap(), expected);
     }
 }

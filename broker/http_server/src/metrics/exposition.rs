@@ -1,7 +1,6 @@
 //! Writes metric families in the OpenMetrics text format.
 //!
-//! `prometheus_client` does not escape label values, and would need a map entry for each of some
-//! 100,000 series per scrape.
+//! `prometheus_client` would need a map entry for each of some 100,000 series per scrape.
 
 use std::borrow::Cow;
 use std::fmt::{Display, Write};

@@ -6,13 +6,15 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use postcard::de_flavors::Slice;
-use postcard::{Error, Result};
 use serde::de::value::U32Deserializer;
 use serde::de::{
     Deserialize, DeserializeSeed, Deserializer, EnumAccess, MapAccess, SeqAccess, VariantAccess,
     Visitor,
 };
 
+use crate::extensions::PostcardError as Error;
+
+type Result<T> = std::result::Result<T, Error>;
 type Names = &'static [&'static str];
 
 /// The variants that no value has had so far, by the name and the variants of their enum.
@@ -202,6 +204,6 @@ fn unseen_variants_are_found_at_any_depth() {
     }
     let value = vec![Outer::Nested { values: [(1, Some(Inner::Seen(2, 3)))].into() }];
     let mut unseen = UnseenVariants::default();
-    unseen.read::<Vec<Outer>>(&postcard::to_allocvec(&value).unwrap());
+    unseen.read::<Vec<Outer>>(&postcard::to_vec(&value).unwrap());
     assert_eq!(unseen.names(), ["Inner::Unseen", "Outer::Plain"]);
 }

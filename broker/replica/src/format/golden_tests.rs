@@ -33,7 +33,7 @@ fn the_state_of_a_raft_group_keeps_its_bytes() {
 #[test]
 fn the_blob_of_an_offline_replica_keeps_its_bytes() {
     let segments = LogState::new(4, 1_000);
-    let encoded = postcard::to_allocvec(&segments.encode()[..]).unwrap();
+    let encoded = postcard::to_vec(&segments.encode()[..]).unwrap();
     let bytes = [&[0, 1, 0xff, 9][..], &encoded, &[10, 2, 0, 0]].concat();
     assert_eq!(OfflineCheckpoint::new(9, segments, 5, vec![0, 0]).encode(), bytes);
     assert_eq!(PartitionExtra::check(&bytes, |_| Ok(None)), Ok(()));

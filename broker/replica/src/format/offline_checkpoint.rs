@@ -36,7 +36,9 @@ impl OfflineCheckpoint {
     }
 
     pub(crate) fn encode(&self) -> Vec<u8> {
-        postcard::to_extend(self, MARKER.to_vec()).expect("all fields are serializable")
+        let mut bytes = MARKER.to_vec();
+        postcard::to_extend(self, &mut bytes).expect("all fields are serializable");
+        bytes
     }
 
     /// `None` for the blob of an online replica.

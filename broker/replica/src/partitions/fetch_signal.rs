@@ -14,7 +14,7 @@ use runtime::shards::ShardId;
 use smallvec::SmallVec;
 
 /// The partitions that have changed. At a low rate there is one, which needs no allocation.
-pub type Changes = SmallVec<[PartitionId; 1]>;
+pub type Changes = SmallVec<PartitionId, 1>;
 
 /// For each shard, its notifications that one subscription has yet to receive.
 ///

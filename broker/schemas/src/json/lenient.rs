@@ -128,7 +128,7 @@ impl<'a> Rewriter<'a> {
                 Value::Object(members) if BY_PROPERTY.contains(&keyword) => {
                     let members = members.iter().filter_map(|(name, it)| match it {
                         Value::Array(_) if keyword.starts_with("depend") => {
-                            Some((name.clone(), distinct(it))).filter(|_| *it != json!([]))
+                            (*it != json!([])).then(|| (name.clone(), distinct(it)))
                         }
                         _ => Some((name.clone(), self.subschemas(it, resource))),
                     });

@@ -305,7 +305,7 @@ pub struct ForgottenTopic<'a> {
 
 impl<'a> ForgottenTopic<'a> {
     pub fn partitions(&self) -> impl Iterator<Item = i32> + 'a {
-        self.partitions.chunks_exact(4).map(|c| i32::from_be_bytes([c[0], c[1], c[2], c[3]]))
+        self.partitions.as_chunks().0.iter().copied().map(i32::from_be_bytes)
     }
 }
 

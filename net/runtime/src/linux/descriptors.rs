@@ -37,7 +37,7 @@ fn is_shortage(error: &io::Error) -> bool {
 fn warn(error: &io::Error) {
     let now = Instant::now();
     let advance = |next| (next <= now.as_nanos()).then(|| (now + WAIT_MAX).as_nanos());
-    if NEXT_WARNING_NS.fetch_update(Ordering::Relaxed, Ordering::Relaxed, advance).is_ok() {
+    if NEXT_WARNING_NS.try_update(Ordering::Relaxed, Ordering::Relaxed, advance).is_ok() {
         tracing::warn!(
             "file operations are waiting for a free descriptor ({error}); raise LimitNOFILE or \
              `ulimit -n`, or fs.file-max if the whole host has run out"

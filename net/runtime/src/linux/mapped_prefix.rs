@@ -73,7 +73,7 @@ impl MappedPrefix {
                     // SAFETY: the byte is mapped, and a concurrent store makes the exchange fail.
                     let byte = unsafe { AtomicU8::from_ptr((self.address + at) as *mut u8) };
                     _ = byte
-                        .fetch_update(Ordering::SeqCst, Ordering::SeqCst, |it| Some(black_box(it)));
+                        .try_update(Ordering::SeqCst, Ordering::SeqCst, |it| Some(black_box(it)));
                 }
             });
             self.prepared_bytes.fetch_max(len, Ordering::Release);

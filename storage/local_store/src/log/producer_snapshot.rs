@@ -154,7 +154,7 @@ impl ProducerEntries {
         {
             return None;
         }
-        let entries = body.chunks_exact(ENTRY_BYTES).map(|entry| {
+        let entries = body.as_chunks::<ENTRY_BYTES>().0.iter().map(|entry| {
             let i64_at =
                 |at: usize| i64::from_be_bytes(entry[at..at + 8].try_into().expect("8 bytes"));
             let i32_at =

@@ -131,7 +131,7 @@ impl Log {
             );
             bytes.extend_from_slice(&inner.segments.pending().index);
         }
-        let entries = bytes.chunks_exact(offset_index::ENTRY_BYTES).map(|entry| {
+        let entries = bytes.as_chunks::<{ offset_index::ENTRY_BYTES }>().0.iter().map(|entry| {
             let (relative_offset, position) = offset_index::entry(entry, 0);
             (base + i64::from(relative_offset), u64::from(position))
         });

@@ -77,7 +77,7 @@ fn restore(args: &RestoreArgs) -> Result<(), Box<dyn Error>> {
     if args.lost.is_requested() {
         return args.lost.restore(&store, args.cluster.as_deref(), &args.selection, &args.load);
     }
-    let target = Some(&args.load).filter(|_| !args.verify && !args.list);
+    let target = (!args.verify && !args.list).then_some(&args.load);
     if let Some(Ok(mut client)) = target.map(cli::LoadArgs::client) {
         cli::wait_for_deletions(&mut client, |topic| args.selection.includes(topic));
     }
