@@ -3,20 +3,20 @@
 //!
 //! An algorithm is the content of an X.509 `AlgorithmIdentifier`.
 
-use der::asn1::{AnyRef, ObjectIdentifier};
-use der::{Decode, Reader, SliceReader, TagMode, TagNumber};
+use der::asn1::{AnyRef, ObjectIdentifier, UintRef};
+use der::{Decode, Reader, Sequence, SliceReader, TagMode, TagNumber};
 use p256::ecdsa::signature::hazmat::PrehashVerifier;
 use ring::digest::{self, digest};
-use rsa::{BigUint, Pss, RsaPublicKey};
+use rsa::sha2::digest::{Digest, FixedOutputReset};
+use rsa::sha2::{Sha256, Sha384, Sha512};
+use rsa::{BoxedUint, Pss};
 use rustls::pki_types::{AlgorithmIdentifier, alg_id};
-use sha2::{Sha256, Sha384, Sha512};
 use webpki::ALL_VERIFICATION_ALGS;
 use x509_cert::spki::AlgorithmIdentifierRef;
 
 /// The limits of ring.
 const RSA_BITS_MIN: usize = 2048;
 const RSA_BITS_MAX: usize = 8192;
-const P521_SCALAR_BYTES: usize = 66;
 
 const RSA_PSS: ObjectIdentifier = ObjectIdentifier::new_unwrap("1.2.840.113549.1.1.10");
 const MGF1: ObjectIdentifier = ObjectIdentifier::new_unwrap("1.2.840.113549.1.1.8");
@@ -59,9 +59,8 @@ impl PublicKey<'_> {
             in_ring.verify_signature(self.bits, message, signature).is_ok()
         } else if let Some(hash) = ecdsa_hash(algorithm) {
             self.verify_ecdsa(digest(hash, message).as_ref(), signature).is_ok()
-        } else if let Some((hash, scheme)) = pss_scheme(algorithm) {
-            let hashed = digest(hash, message);
-            self.rsa().is_some_and(|key| key.verify(scheme, hashed.as_ref(), signature).is_ok())
+        } else if let Some((verify, salt_bytes)) = pss_scheme(algorithm) {
+            self.rsa().is_some_and(|key| verify(&key, salt_bytes, message, signature).is_ok())
         } else {
             false
         }
@@ -75,25 +74,29 @@ impl PublicKey<'_> {
             let key = p384::ecdsa::VerifyingKey::from_sec1_bytes(self.bits)?;
             key.verify_prehash(hashed, &p384::ecdsa::Signature::from_der(signature)?)
         } else if self.is(alg_id::ECDSA_P521) {
-            // The same number; the crate rejects a hash as short as SHA-256's.
-            let mut padded = vec![0; P521_SCALAR_BYTES - hashed.len()];
-            padded.extend_from_slice(hashed);
             let key = p521::ecdsa::VerifyingKey::from_sec1_bytes(self.bits)?;
-            key.verify_prehash(&padded, &p521::ecdsa::Signature::from_der(signature)?)
+            key.verify_prehash(hashed, &p521::ecdsa::Signature::from_der(signature)?)
         } else {
             Err(p256::ecdsa::Error::new())
         }
     }
 
-    fn rsa(self) -> Option<RsaPublicKey> {
-        let key = rsa::pkcs1::RsaPublicKey::from_der(self.bits).ok()?;
-        let modulus = BigUint::from_bytes_be(key.modulus.as_bytes());
-        let exponent = BigUint::from_bytes_be(key.public_exponent.as_bytes());
-        if !self.is(alg_id::RSA_ENCRYPTION) || modulus.bits() < RSA_BITS_MIN {
+    fn rsa(self) -> Option<rsa::PublicKey> {
+        if !self.is(alg_id::RSA_ENCRYPTION) {
             return None;
         }
-        RsaPublicKey::new_with_max_size(modulus, exponent, RSA_BITS_MAX).ok()
+        let key = RsaPublicKey::from_der(self.bits).ok()?;
+        let modulus = BoxedUint::from_be_slice_vartime(key.modulus.as_bytes());
+        let exponent = BoxedUint::from_be_slice_vartime(key.exponent.as_bytes());
+        rsa::PublicKey::new_with_size_limits(modulus, exponent, RSA_BITS_MIN..=RSA_BITS_MAX).ok()
     }
+}
+
+/// RFC 8017, appendix A.1.1. The decoder of `rsa` would add three crates to the build.
+#[derive(Sequence)]
+struct RsaPublicKey<'a> {
+    modulus: UintRef<'a>,
+    exponent: UintRef<'a>,
 }
 
 /// Whether [`PublicKey::verifies`] knows this signature algorithm.
@@ -112,9 +115,12 @@ fn ecdsa_hash(algorithm: &[u8]) -> Option<&'static digest::Algorithm> {
     hashes.into_iter().find(|(id, _)| **id == *algorithm).map(|(_, hash)| hash)
 }
 
-/// RSA-PSS (RFC 4055) with SHA-2, and the same hash for the mask. `pkcs1::RsaPssParams` cannot hold
-/// the salt that OpenSSL uses with keys of 3072 bits and more.
-fn pss_scheme(algorithm: &[u8]) -> Option<(&'static digest::Algorithm, Pss)> {
+/// [`verify_pss`] with one hash function.
+type VerifyPss = fn(&rsa::PublicKey, usize, &[u8], &[u8]) -> rsa::Result<()>;
+
+/// The verifier and the salt length of RSA-PSS (RFC 4055) with SHA-2, and the same hash for the
+/// mask. OpenSSL's salt is longer than 255 bytes with keys of 3072 bits and more.
+fn pss_scheme(algorithm: &[u8]) -> Option<(VerifyPss, usize)> {
     let mut reader = SliceReader::new(algorithm).ok()?;
     ObjectIdentifier::decode(&mut reader).ok().filter(|id| *id == RSA_PSS)?;
     let mut fields = SliceReader::new(AnyRef::decode(&mut reader).ok()?.value()).ok()?;
@@ -129,15 +135,18 @@ fn pss_scheme(algorithm: &[u8]) -> Option<(&'static digest::Algorithm, Pss)> {
     }
     let salt_bytes = usize::from(salt_bytes.unwrap_or(PSS_DEFAULT_SALT_BYTES));
     match hash.oid.to_string().as_str() {
-        "2.16.840.1.101.3.4.2.1" => {
-            Some((&digest::SHA256, Pss::new_with_salt::<Sha256>(salt_bytes)))
-        }
-        "2.16.840.1.101.3.4.2.2" => {
-            Some((&digest::SHA384, Pss::new_with_salt::<Sha384>(salt_bytes)))
-        }
-        "2.16.840.1.101.3.4.2.3" => {
-            Some((&digest::SHA512, Pss::new_with_salt::<Sha512>(salt_bytes)))
-        }
+        "2.16.840.1.101.3.4.2.1" => Some((verify_pss::<Sha256>, salt_bytes)),
+        "2.16.840.1.101.3.4.2.2" => Some((verify_pss::<Sha384>, salt_bytes)),
+        "2.16.840.1.101.3.4.2.3" => Some((verify_pss::<Sha512>, salt_bytes)),
         _ => None,
     }
+}
+
+fn verify_pss<H: Digest + FixedOutputReset>(
+    key: &rsa::PublicKey,
+    salt_bytes: usize,
+    message: &[u8],
+    signature: &[u8],
+) -> rsa::Result<()> {
+    key.verify(Pss::<H>::new_with_salt(salt_bytes), &H::digest(message), signature)
 }

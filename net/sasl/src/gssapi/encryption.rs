@@ -2,9 +2,9 @@
 //! with HMAC-SHA2 (RFC 8009). AES, ciphertext stealing and HMAC come from libraries. This file
 //! derives the keys and lays out the messages, because the Kerberos crates lack the SHA-2 types.
 
-use aes::cipher::{BlockEncrypt, KeyInit, KeyIvInit};
+use aes::cipher::{BlockCipherEncrypt, InnerIvInit, KeyInit};
 use aes::{Aes128, Aes256};
-use cts::{CbcCs3Dec, CbcCs3Enc, Decrypt, Encrypt};
+use cts::{CbcCs3, Decrypt, Encrypt};
 use ring::hmac;
 use subtle::ConstantTimeEq;
 
@@ -99,11 +99,15 @@ impl Key {
     }
 }
 
+fn cipher<C: KeyInit>(key: &[u8]) -> C {
+    C::new_from_slice(key).expect("a key of the cipher's length")
+}
+
 /// Encrypts one block with a key of 16 or 32 bytes.
 fn encrypt_block(key: &[u8], mut block: Block) -> Block {
     match key.len() {
-        16 => Aes128::new(key.into()).encrypt_block((&mut block).into()),
-        _ => Aes256::new(key.into()).encrypt_block((&mut block).into()),
+        16 => cipher::<Aes128>(key).encrypt_block((&mut block).into()),
+        _ => cipher::<Aes256>(key).encrypt_block((&mut block).into()),
     }
     block
 }
@@ -111,8 +115,8 @@ fn encrypt_block(key: &[u8], mut block: Block) -> Block {
 /// CBC with a zero IV and ciphertext stealing. `data` must be longer than one block.
 fn encrypt_cts(key: &[u8], mut data: Vec<u8>) -> Vec<u8> {
     let encrypted = match key.len() {
-        16 => CbcCs3Enc::<Aes128>::new(key.into(), &ZERO_IV.into()).encrypt(&mut data),
-        _ => CbcCs3Enc::<Aes256>::new(key.into(), &ZERO_IV.into()).encrypt(&mut data),
+        16 => CbcCs3::<Aes128>::inner_iv_init(cipher(key), &ZERO_IV.into()).encrypt(&mut data),
+        _ => CbcCs3::<Aes256>::inner_iv_init(cipher(key), &ZERO_IV.into()).encrypt(&mut data),
     };
     encrypted.expect("more than one block");
     data
@@ -120,8 +124,8 @@ fn encrypt_cts(key: &[u8], mut data: Vec<u8>) -> Vec<u8> {
 
 fn decrypt_cts(key: &[u8], mut data: Vec<u8>) -> Vec<u8> {
     let decrypted = match key.len() {
-        16 => CbcCs3Dec::<Aes128>::new(key.into(), &ZERO_IV.into()).decrypt(&mut data),
-        _ => CbcCs3Dec::<Aes256>::new(key.into(), &ZERO_IV.into()).decrypt(&mut data),
+        16 => CbcCs3::<Aes128>::inner_iv_init(cipher(key), &ZERO_IV.into()).decrypt(&mut data),
+        _ => CbcCs3::<Aes256>::inner_iv_init(cipher(key), &ZERO_IV.into()).decrypt(&mut data),
     };
     decrypted.expect("more than one block");
     data

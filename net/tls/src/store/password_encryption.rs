@@ -4,7 +4,7 @@
 use std::num::NonZeroU32;
 
 use cbc::cipher::block_padding::Pkcs7;
-use cbc::cipher::{BlockCipher, BlockDecryptMut, InnerIvInit, KeyInit};
+use cbc::cipher::{BlockCipherDecrypt, BlockModeDecrypt, InnerIvInit, KeyInit};
 use der::asn1::{Any, AnyRef, OctetString};
 use der::{Decode, Sequence, Tag, Tagged};
 use pkcs12::kdf::{Pkcs12KeyType, derive_key};
@@ -115,11 +115,11 @@ fn pbes2(
 fn decrypt_cbc(cipher: Cipher, key: &[u8], iv: &[u8], ciphertext: &[u8]) -> Option<Vec<u8>> {
     fn run<C>(key: &[u8], iv: &[u8], ciphertext: &[u8]) -> Option<Vec<u8>>
     where
-        C: BlockCipher + BlockDecryptMut + KeyInit,
+        C: BlockCipherDecrypt + KeyInit,
     {
         let cipher = C::new_from_slice(key).ok()?;
         let decryptor = cbc::Decryptor::inner_iv_slice_init(cipher, iv).ok()?;
-        Some(decryptor.decrypt_padded_mut::<Pkcs7>(&mut ciphertext.to_vec()).ok()?.to_vec())
+        Some(decryptor.decrypt_padded::<Pkcs7>(&mut ciphertext.to_vec()).ok()?.to_vec())
     }
     match (cipher, key.len()) {
         (Cipher::Aes, 16) => run::<aes::Aes128>(key, iv, ciphertext),
