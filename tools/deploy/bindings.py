@@ -15,8 +15,9 @@ PREFIX = WORK / "prefix"
 SHARE = PREFIX / "share/millrace"
 JAVA = ("java", *SMALL_JVM, "--enable-native-access=ALL-UNNAMED")
 PROJECT = f"""\
-cmake_minimum_required(VERSION 3.16)
+cmake_minimum_required(VERSION 4.4)
 project(user CXX)
+set(CMAKE_CXX_STANDARD 23)
 find_package(millrace ${{WANTED}} REQUIRED)
 foreach(library millrace static)
   add_executable(with-${{library}} {SHARE}/examples/matcher.cpp)

@@ -62,6 +62,7 @@ def assertions_of(released_header: Path) -> str:
 
 
 def compare(assertions: str, header: str) -> None:
+    # The header must still compile in the standards that released programs use.
     run("cc", "-std=gnu11", "-xc", "-", "-o", "assertions", "-Lnew/lib", "-lmillrace", stdin=header + assertions)
 
 
@@ -102,7 +103,8 @@ def checks() -> Iterator[str]:
         compare(assertions, new_header.replace("} millrace_event;", "int added; } millrace_event;"))
         yield "that comparison rejects each kind of break, and accepts a field at the end of an event"
 
-        contract = build("cc", old / "tools/deploy/c_contract.c", header)
+        # Released programs keep the standards that they were written in.
+        contract = build("cc -std=gnu11", old / "tools/deploy/c_contract.c", header)
         expect_mention(run(contract, "/run/contract.sock"), "Broken pipe")
         fill_orders(build("c++ -std=c++17", old / "net/millrace-c/examples/matcher.cpp", header))
         yield f"the C and C++ programs of {release}, compiled with its header, run on the new library"

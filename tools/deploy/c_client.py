@@ -25,6 +25,7 @@ from host import (
     spawn,
     stop,
 )
+from reader import PROGRAMS
 
 EXAMPLES = Path("/usr/share/millrace/examples")
 NODES = (1, 2, 3)
@@ -88,7 +89,7 @@ def check_libraries(prefix: Path) -> None:
     ask = ["env", f"PKG_CONFIG_LIBDIR={prefix}/lib/pkgconfig", "pkg-config", "millrace"]
     flags = run(*ask, "--cflags", "--libs", "--static")
     for linked in (f"{flags} -Wl,-rpath,{prefix}/lib", flags.replace("-lmillrace", "-l:libmillrace.a")):
-        run("cc", REPOSITORY / "tools/deploy/c_contract.c", "-o", "contract", *linked.split())
+        run("cc", "-std=c23", REPOSITORY / "tools/deploy/c_contract.c", "-o", "contract", *linked.split())
         expect("[libmillrace.so.0]" in run("readelf", "-d", "contract"), "-lmillrace" in linked)
         expect_mention(run("./contract", "/run/contract.sock"), "Broken pipe", run(*ask, "--modversion"))
     header = (prefix / "include/millrace.h").read_text()
@@ -188,7 +189,10 @@ def checks() -> Iterator[str]:
 
     overlay_system_directories()
     run("dpkg", "--no-triggers", "--install", deb)
-    os.environ.update(PATH=f"{os.environ['JAVA_HOME']}/bin:/usr/sbin:/usr/bin", HOME=str(WORK))
+    # The package's program comes first. The compilers stay those of the caller, which may be newer than Debian's.
+    PROGRAMS.mkdir()
+    (PROGRAMS / "millrace").symlink_to("/usr/bin/millrace")
+    os.environ.update(PATH=f"{PROGRAMS}:{os.environ['JAVA_HOME']}/bin:{os.environ['PATH']}", HOME=str(WORK))
     check_libraries(Path("/usr"))
     yield "so do those of the Debian package"
 
@@ -197,7 +201,7 @@ def checks() -> Iterator[str]:
 
     run("javac", "-Xlint:all", "-Werror", "-d", "classes", "-sourcepath", EXAMPLES, EXAMPLES / "Gateway.java")
     sanitizers = "-g -fsanitize=address,undefined -fno-sanitize-recover=all"
-    sh(f"c++ -std=c++17 {sanitizers} {EXAMPLES}/matcher.cpp -o checked-matcher $(pkg-config --cflags --libs millrace)")
+    sh(f"c++ -std=c++23 {sanitizers} {EXAMPLES}/matcher.cpp -o checked-matcher $(pkg-config --cflags --libs millrace)")
     nodes = start_cluster()
     for topic in ("orders", "fills"):
         millrace("topic", "create", topic, "--partitions", "3")

@@ -14,14 +14,14 @@
 #include <unistd.h>
 
 // Programs that were built earlier rely on these.
-_Static_assert(sizeof(millrace_status) == 4 && sizeof(millrace_partition) == 8, "");
-_Static_assert(sizeof(millrace_header) == 32, "");
-_Static_assert(offsetof(millrace_error, message) == 8 && offsetof(millrace_error, partition) == 16, "");
-_Static_assert(offsetof(millrace_delivery, token) == 0 && offsetof(millrace_delivery, error) == 24, "");
-_Static_assert(offsetof(millrace_delivery, outcome) == 32, "");
-_Static_assert(offsetof(millrace_record, value) == 40 && offsetof(millrace_record, value_len) == 48, "");
-_Static_assert(offsetof(millrace_record, header_count) == 64, "");
-_Static_assert(offsetof(millrace_event, error) == 0 && offsetof(millrace_event, kind) == 40, "");
+static_assert(sizeof(millrace_status) == 4 && sizeof(millrace_partition) == 8);
+static_assert(sizeof(millrace_header) == 32);
+static_assert(offsetof(millrace_error, message) == 8 && offsetof(millrace_error, partition) == 16);
+static_assert(offsetof(millrace_delivery, token) == 0 && offsetof(millrace_delivery, error) == 24);
+static_assert(offsetof(millrace_delivery, outcome) == 32);
+static_assert(offsetof(millrace_record, value) == 40 && offsetof(millrace_record, value_len) == 48);
+static_assert(offsetof(millrace_record, header_count) == 64);
+static_assert(offsetof(millrace_event, error) == 0 && offsetof(millrace_event, kind) == 40);
 
 #define EXPECT(condition) expect(condition, #condition)
 

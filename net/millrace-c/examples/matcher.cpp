@@ -1,7 +1,7 @@
 // Turns each record of the topic `orders` into one record of `fills`, exactly once, until SIGINT or
 // SIGTERM. Several matchers share the orders if each has its own transactional_id.
 //
-//     c++ -std=c++17 -O2 matcher.cpp -o matcher $(pkg-config --cflags --libs millrace)
+//     c++ -std=c++23 -O2 matcher.cpp -o matcher $(pkg-config --cflags --libs millrace)
 //     ./matcher bootstrap=127.0.0.1:9092 [OPTION=VALUE]...
 
 #include <millrace.h>

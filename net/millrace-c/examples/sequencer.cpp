@@ -1,7 +1,7 @@
 // Numbers the records of the topic `trades`, whose values are quantities, and writes each to
 // `ledger` as "NUMBER TRADE_OFFSET POSITION". Run it twice: one writes, and the other stands by.
 //
-//     c++ -std=c++17 -O2 sequencer.cpp -o sequencer $(pkg-config --cflags --libs millrace)
+//     c++ -std=c++23 -O2 sequencer.cpp -o sequencer $(pkg-config --cflags --libs millrace)
 //     ./sequencer 127.0.0.1:9092 [TIMEOUT_MS]
 
 #include <millrace.h>
@@ -9,6 +9,7 @@
 #include <charconv>
 #include <cstdint>
 #include <deque>
+#include <format>
 #include <iostream>
 #include <sstream>
 #include <stdexcept>
@@ -84,8 +85,7 @@ private:
 
     void write(const Trade &trade) {
         planned.position += trade.quantity;
-        const std::string entry = std::to_string(planned.entries++) + ' ' + std::to_string(trade.offset) +
-                                  ' ' + std::to_string(planned.position);
+        const std::string entry = std::format("{} {} {}", planned.entries++, trade.offset, planned.position);
         check(millrace_send(client, ledger, 0, nullptr, 0, entry.data(), entry.size(), 0));
     }
 

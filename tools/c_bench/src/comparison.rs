@@ -40,7 +40,7 @@ pub fn run(broker: &Path, library: &Path) -> Result<()> {
     let dir = library.parent().context("the library has no directory")?;
     let (ours, cpp) = (Path::new(env!("CARGO_MANIFEST_DIR")), dir.join("load"));
     let mut compiler = Command::new("c++");
-    compiler.args(["-std=c++17", "-O2", "-I"]).arg(ours.join("../../net/millrace-c/include"));
+    compiler.args(["-std=c++23", "-O2", "-I"]).arg(ours.join("../../net/millrace-c/include"));
     compiler.arg(ours.join("src/load.cpp")).arg(library).arg("-o").arg(&cpp);
     output_of(compiler.arg(format!("-Wl,-rpath,{}", dir.display())))?;
 
