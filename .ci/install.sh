@@ -10,8 +10,9 @@ install_tools() {
   command -v make >/dev/null || wanted+=(make)
   command -v git >/dev/null || wanted+=(git)
   command -v shellcheck >/dev/null || wanted+=(shellcheck)
-  command -v javac >/dev/null || wanted+=(default-jdk-headless)
-  command -v mvn >/dev/null || wanted+=(maven)
+  # Debian's JDK and Maven are too old.
+  javac --release 25 -version &>/dev/null || echo "missing: JDK 25 or later; install it from https://adoptium.net"
+  command -v mvn >/dev/null || echo "missing: Maven 3.10 or later; install it from https://maven.apache.org"
   python3 -c 'import ensurepip, venv' 2>/dev/null || wanted+=(python3 python3-venv)
   command -v go >/dev/null || wanted+=(golang-go)
   command -v unshare >/dev/null || wanted+=(util-linux)

@@ -7,8 +7,9 @@
   <version>1</version>
   <packaging>pom</packaging>
   <properties>
+    <!-- The reference broker. -->
     <kafka.version>4.3.1</kafka.version>
-    <log4j.version>2.25.2</log4j.version>
+    <log4j.version>2.26.1</log4j.version>
   </properties>
   <dependencies>
     <dependency>

@@ -1,5 +1,5 @@
 // Sends each line of its input to the topic `orders`, and prints the records of `fills` as a member
-// of a group. It ends with its input, once every order is written. It needs Java 22 or later.
+// of a group. It ends with its input, once every order is written. It needs Java 25 or later.
 //
 //     java --enable-native-access=ALL-UNNAMED Gateway.java bootstrap=127.0.0.1:9092 [OPTION=VALUE]...
 

@@ -31,8 +31,7 @@ impl Jars {
         let sources = clients::folder("java");
         let jars = Self::resolve(cache, "next-jars", sources.join("next/pom.xml"))?;
         let renamed = &[(crate::tools::CONFIGS, "org.apache.kafka.tools.ConfigCommand")];
-        let programs = [sources.join("src"), sources.join("next/src")];
-        Self { renamed, ..jars }.compile(cache, "next-programs", &programs)
+        Self { renamed, ..jars }.compile(cache, "next-programs", &[sources.join("src")])
     }
 
     /// The libraries that print schemas, with the program that uses them.

@@ -9,11 +9,10 @@ pub struct Tool {
     pub remedy: &'static str,
 }
 
-pub const JAVA: Tool = Tool {
-    program: "javac",
-    remedy: "install a JDK 17 or later (apt-get install default-jdk-headless)",
-};
-pub const MAVEN: Tool = Tool { program: "mvn", remedy: "install Maven (apt-get install maven)" };
+pub const JAVA: Tool =
+    Tool { program: "javac", remedy: "install a JDK 25 or later (https://adoptium.net)" };
+pub const MAVEN: Tool =
+    Tool { program: "mvn", remedy: "install Maven 3.10 or later (https://maven.apache.org)" };
 pub const PYTHON: Tool = Tool {
     program: "python3",
     remedy: "install Python 3.9 or later (apt-get install python3-venv)",

@@ -14,7 +14,7 @@ use crate::scenarios::storage::tiered::store_in_memory;
 use crate::stage::Settings;
 use crate::systems::{Durability, Place, cache_dir, output_of, pinned};
 
-pub const AERON_VERSION: &str = "1.49.3";
+pub const AERON_VERSION: &str = "1.51.0";
 const JVM: [&str; 6] = [
     "-Xms512m",
     "-Xmx512m",

@@ -71,7 +71,7 @@ fn cache() -> Result<PathBuf> {
 /// Unpacks next to `cache` and renames, so that an interrupted download is repeated.
 fn download(cache: &Path) -> Result<()> {
     if !host::on_path("mvn") {
-        bail!("mvn is missing (it downloads Kafka's message schemas): apt-get install maven");
+        bail!("mvn is missing (it downloads Kafka's message schemas): see maven.apache.org");
     }
     let scratch = cache.with_file_name(format!("download-{}", std::process::id()));
     fs::create_dir_all(&scratch)?;
