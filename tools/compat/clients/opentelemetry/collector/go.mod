@@ -1,7 +1,8 @@
 module millrace/collector
 
-go 1.26.0
+go 1.27.0
 
+// The collector stays at v0.165, the latest release whose dependencies could all be downloaded.
 require (
 	github.com/open-telemetry/opentelemetry-collector-contrib/exporter/fileexporter v0.165.1
 	github.com/open-telemetry/opentelemetry-collector-contrib/receiver/kafkareceiver v0.165.1
