@@ -99,7 +99,7 @@ function configTable(view, route, node, done) {
     empty: () => emptyState('Nothing is changed', `No config is set for ${owner}.`),
     columns: [
       { title: 'Name', value: (config) => config.name, cell: (config) => [h('code', {}, config.name), h('p', 'muted small', config.doc)], kind: 'wrap' },
-      { title: 'Value', value: (config) => config.value, cell: configValue, kind: 'wrap' },
+      { title: 'Value', value: (config) => config.value, cell: (config) => configValue(config), kind: 'wrap' },
       { title: 'Source', value: (config) => config.source, cell: ({ source }) => badge(source, source === 'default' ? '' : 'info') },
       {
         title: '',
