@@ -9,9 +9,10 @@ const FOLDERS: [&str; 11] = [
     ".cargo", ".ci", ".github", "benches", "broker", "deploy", "docs", "net", "raft", "storage",
     "tools",
 ];
-const FILES: [&str; 14] = [
+const FILES: [&str; 15] = [
     ".dockerignore",
     ".gitignore",
+    ".python-version",
     "ARCHITECTURE.md",
     "CHANGELOG.md",
     "CONTRIBUTING.md",
