@@ -57,7 +57,8 @@ def build_libraries(crate: str) -> list[str]:
 
 def compile_tests(crate: str, commit: str, options: list[str], work: Path) -> Path:
     archive = subprocess.check_output(["git", "archive", f"{commit}:net/{crate}"], cwd=REPOSITORY)
-    tarfile.open(fileobj=io.BytesIO(archive)).extractall(work)
+    with tarfile.open(fileobj=io.BytesIO(archive)) as files:
+        files.extractall(work)
     main = work / "tests/main.rs"
     # That module compares generated files, which is no behaviour. The stage `c-abi` checks released headers.
     main.write_text(main.read_text().replace("mod header;", ""))
@@ -73,7 +74,12 @@ def run_test(binary: Path, test: str) -> str | None:
     """Returns the output of a test that fails."""
     try:
         done = subprocess.run(
-            [binary, "--exact", test], cwd=binary.parent, capture_output=True, text=True, timeout=TEST_SECONDS_MAX
+            [binary, "--exact", test],
+            cwd=binary.parent,
+            capture_output=True,
+            text=True,
+            timeout=TEST_SECONDS_MAX,
+            check=False,
         )
     except subprocess.TimeoutExpired:
         return f"no result within {TEST_SECONDS_MAX} s"

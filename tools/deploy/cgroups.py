@@ -52,7 +52,7 @@ def main() -> int:
                 created.append(group)
                 for name in ("cpuset.cpus", "cpuset.mems") if "cpuset" in controllers else ():
                     (group / name).write_text((group.parent / name).read_text())
-        return subprocess.run(sys.argv[1:], preexec_fn=enter).returncode
+        return subprocess.run(sys.argv[1:], preexec_fn=enter, check=False).returncode
     finally:
         for group in created:
             for directory, _, _ in os.walk(group, topdown=False):

@@ -48,7 +48,7 @@ def docker_checks() -> Iterator[str]:
     variables = {"DOCKER_HOST": DOCKER_HOST, "DOCKER_CONFIG": f"{WORK}/docker-client", "MILLRACE_IMAGE": image().name}
     for file, address in [("single.yaml", "millrace:19092"), ("cluster.yaml", "node-3:19092")]:
 
-        def compose(*words: str) -> str:
+        def compose(*words: str, file: str = file) -> str:
             return run("docker-compose", "-f", REPOSITORY / "deploy/compose" / file, *words, env=os.environ | variables)
 
         compose("up", "--no-build", "--wait")

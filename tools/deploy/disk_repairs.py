@@ -29,8 +29,7 @@ def orders_with_old_records(cluster: Cluster) -> Topic:
     type_command("millrace partition transfer-leader orders 0 --to 1")
     type_command("millrace drive move 1 /mnt/b/millrace --topic orders")
     orders.write_segments(2 * RESERVE_BYTES // MIB, age_days=2)
-    for node in cluster.nodes:
-        eventually(lambda: expect(len(segments(node.directory("orders-0"))) > 30, True))
+    eventually(lambda: expect(min(len(segments(node.directory("orders-0"))) for node in cluster.nodes) > 30, True))
     return orders
 
 

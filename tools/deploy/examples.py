@@ -18,7 +18,7 @@ def checks() -> Iterator[str]:
         topic = f"orders-{example.name}"
         run(BINARY, "topic", "create", topic)
 
-        def check_output() -> None:
+        def check_output(topic: str = topic) -> None:
             output = run(BINARY, "consume", topic, "--isolation", "read_committed")
             expect_records(output, "".join(produced).upper())
 

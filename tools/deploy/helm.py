@@ -4,6 +4,7 @@ import json
 import re
 import shutil
 from collections.abc import Iterator
+from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -96,7 +97,7 @@ class Release:
 
     def wait_until_ready(self, *pods: Container) -> None:
         for pod in pods:
-            eventually(lambda: pod.execute(*self.container["startupProbe"]["exec"]["command"]), pod.process)
+            eventually(partial(pod.execute, *self.container["startupProbe"]["exec"]["command"]), pod.process)
         eventually(lambda: [self.probe(pod, "readinessProbe") for pod in pods], *(pod.process for pod in pods))
 
     def start_all(self) -> list[Container]:
@@ -283,7 +284,7 @@ def checks() -> Iterator[str]:
         ),
     ]
     for words, values in invalid:
-        expect_failure(words, lambda: helm("template", values=values))
+        expect_failure(words, partial(helm, "template", values=values))
     yield "invalid values are rejected by name"
 
     account = {"create": True, "name": "brokers", "annotations": {"role": "tiering"}}

@@ -23,7 +23,7 @@ class Failure(Exception):
 
 def run(*command: Word, stdin: str = "", env: Mapping[str, str] | None = None) -> str:
     """The standard output of a command that must succeed."""
-    done = subprocess.run(command, input=stdin, env=env, text=True, capture_output=True, timeout=TIMEOUT_S)
+    done = subprocess.run(command, input=stdin, env=env, text=True, capture_output=True, timeout=TIMEOUT_S, check=False)
     if done.returncode != 0:
         raise Failure(f"{' '.join(map(str, command))} exited with {done.returncode}: {done.stderr}{done.stdout}")
     return done.stdout

@@ -2,6 +2,7 @@
 
 import re
 from collections.abc import Iterator
+from functools import partial
 from pathlib import Path
 
 from clusters import FOLDER, THREE, ask, console
@@ -50,6 +51,11 @@ def set_up(guest: Guest, packages: Path) -> None:
     install_package(guest, packages)
 
 
+def stop_service(guest: Guest) -> None:
+    guest.type("systemctl stop millrace")
+    eventually(lambda: expect_mention(guest.log(), "Stopped millrace.service"))
+
+
 def check_log(guest: Guest) -> None:
     """The node has run, and neither it nor the kernel has crashed. Begins a new log."""
     expect_mention(guest.log(), "Started millrace.service")
@@ -81,7 +87,7 @@ class Cluster(SecuredCluster[Guest]):
         """Makes the node lead every partition of the load."""
         for topic, count in (("large", 1), ("orders", PARTITIONS)):
             for partition in range(count):
-                eventually(lambda: self.type(f"millrace partition transfer-leader {topic} {partition} --to {node_id}"))
+                eventually(partial(self.type, f"millrace partition transfer-leader {topic} {partition} --to {node_id}"))
 
     def check_replicas(self, *node_ids: int) -> None:
         """The cluster heals, and each of these nodes serves every acknowledged record."""
@@ -110,8 +116,7 @@ class Cluster(SecuredCluster[Guest]):
         self.check_replicas(1, 2, 3)
         count = self.traffic.finish()
         for guest in self.nodes:
-            guest.type("systemctl stop millrace")
-            eventually(lambda: expect_mention(guest.log(), "Stopped millrace.service"))
+            stop_service(guest)
             check_log(guest)
         self.discard()
         return count

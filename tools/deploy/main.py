@@ -22,7 +22,7 @@ def main() -> int:
         for check in importlib.import_module(sys.argv[1]).checks():
             print("ok    ", check, flush=True)
             passed += 1
-    except Exception as error:
+    except Exception as error:  # noqa: BLE001 (any error fails the suite, and is printed with the logs)
         for log in sorted(WORK.glob("*.log")):
             print(f"-- {log.name}\n{run('tail', '-n', '15', log)}")
         traceback.print_exc(file=sys.stdout)

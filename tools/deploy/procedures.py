@@ -7,12 +7,12 @@ from containers import Network
 from guide import Command, Runbook
 from host import Failure, choose_parts, expect
 from remote_hosts import prepare
-from secured_cluster import Host, SecuredCluster, Site
+from secured_cluster import Machine, SecuredCluster, Site
 
 TIME = r"\d{4}-\d\d-\d\dT[\d:.]+Z"
 
 
-def follow(
+def follow[Host: Machine](
     at: SecuredCluster[Host], page: Runbook, heading: str, phrase: str = "", options: str = "", time: str = ""
 ) -> str:
     """Types a command of the page, and compares its output with the page's. `time` replaces the example's time."""

@@ -4,7 +4,7 @@ import json
 import shutil
 from collections.abc import Sequence
 from pathlib import Path
-from typing import Any, Generic, Protocol, TypeVar
+from typing import Any, Protocol
 
 from clusters import FOLDER
 from host import WORK, Failure, Process, eventually, run, sh
@@ -24,7 +24,6 @@ class Machine(Protocol):
     def discard(self) -> None: ...
 
 
-Host = TypeVar("Host", bound=Machine)
 SMALL = ("millrace.shards=1", f"millrace.memory.bytes={256 << 20}", "offsets.topic.num.partitions=3")
 
 
@@ -39,7 +38,7 @@ def init_command(hosts: Sequence[RemoteHost], settings: Sequence[str]) -> str:
     return f"millrace cluster init {' '.join(host.name for host in hosts)} {options}"
 
 
-class SecuredCluster(Generic[Host]):
+class SecuredCluster[Host: Machine]:
     """Installs the folder that `cluster init` has written for these hosts. Its profile becomes the current one."""
 
     # Makes destructive commands ask first.

@@ -27,7 +27,7 @@ class Project:
     run: str
 
     @staticmethod
-    def of(language: str) -> "Project":
+    def of(language: str) -> Project:
         setup, program, run = sections(PAGE)[language]
         return Project(f"orders-{language.lower()}", setup.text, program.text, run.text)
 
