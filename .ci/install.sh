@@ -14,14 +14,16 @@ install_tools() {
   javac --release 25 -version &>/dev/null || echo "missing: JDK 25 or later; install it from https://adoptium.net"
   command -v mvn >/dev/null || echo "missing: Maven 3.10 or later; install it from https://maven.apache.org"
   python3 -c 'import ensurepip, venv' 2>/dev/null || wanted+=(python3 python3-venv)
-  command -v go >/dev/null || wanted+=(golang-go)
+  # Debian's python3 is enough to make the cached copy, but the stages need newer tools than Debian has.
+  python3 -c 'import sys; sys.exit(sys.version_info < (3, 14))' 2>/dev/null || echo "missing: Python 3.14; see https://www.python.org/downloads"
+  command -v go >/dev/null || echo "missing: Go 1.27; see https://go.dev/dl"
   command -v unshare >/dev/null || wanted+=(util-linux)
   command -v chattr >/dev/null || wanted+=(e2fsprogs)
   command -v zsh >/dev/null || wanted+=(zsh)
   command -v script >/dev/null || wanted+=(bsdutils)
   command -v kcat >/dev/null || wanted+=(kcat)
   command -v promtool >/dev/null || wanted+=(prometheus)
-  command -v npm >/dev/null || wanted+=(nodejs npm)
+  command -v npm >/dev/null || echo "missing: Node.js 26; see https://nodejs.org/en/download"
   [ -x /usr/sbin/kadmin.local ] || wanted+=(krb5-kdc krb5-admin-server krb5-user libsasl2-modules-gssapi-mit)
   if [[ " $* " == *" compat"* ]]; then
     [ -e /usr/include/openssl/ssl.h ] || wanted+=(libssl-dev pkg-config)

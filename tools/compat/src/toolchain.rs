@@ -15,13 +15,13 @@ pub const MAVEN: Tool =
     Tool { program: "mvn", remedy: "install Maven 3.10 or later (https://maven.apache.org)" };
 pub const PYTHON: Tool = Tool {
     program: "python3",
-    remedy: "install Python 3.9 or later (apt-get install python3-venv)",
+    remedy: "install the Python that .python-version names (https://www.python.org/downloads)",
 };
 pub const NPM: Tool = Tool {
     program: "npm",
-    remedy: "install Node.js 18 or later with npm (apt-get install nodejs npm)",
+    remedy: "install Node.js 26 or later with npm (https://nodejs.org/en/download)",
 };
-pub const GO: Tool = Tool { program: "go", remedy: "install Go 1.21 or later (https://go.dev/dl)" };
+pub const GO: Tool = Tool { program: "go", remedy: "install Go 1.27 or later (https://go.dev/dl)" };
 pub const KCAT: Tool = Tool { program: "kcat", remedy: "install kcat (apt-get install kcat)" };
 pub const CURL: Tool = Tool { program: "curl", remedy: "install curl (apt-get install curl)" };
 pub const CARGO: Tool = Tool { program: "cargo", remedy: "install Rust (https://rustup.rs)" };
