@@ -28,7 +28,7 @@ jobs:
     # The scripts install Debian's packages as root. The tests need io_uring, mounts, namespaces and
     # loop devices, and an init process that reaps the nodes that they kill.
     container: &debian
-      image: rust:1.95-bookworm
+      image: rust:1.100-bookworm
       options: --privileged --init
       volumes: ["/dev:/dev"]
     timeout-minutes: 180

@@ -103,7 +103,7 @@ impl DiskProgress {
     pub async fn run_progress_loop(self: Rc<Self>) {
         let ReplicaShard { shard, images, wal, .. } = &*self.replicas;
         let mut pending = PendingWrites::default();
-        for count in 0u64.. {
+        for count in 0..=u64::MAX {
             if images.borrow().nodes.len() > 1 {
                 wal.never_block();
             }

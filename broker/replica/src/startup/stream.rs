@@ -50,7 +50,7 @@ pub enum StreamError {
         /// Where the checkpoint was expected.
         file: PathBuf,
         /// The WAL file that replay from the beginning needs.
-        cause: WalError,
+        cause: Box<WalError>,
     },
     /// The state in the checkpoint cannot be decoded.
     #[error("the checkpoint of WAL stream {stream} has an incompatible version: {reason}")]
@@ -125,7 +125,7 @@ pub fn read_stream<'a>(
                 .await
                 .map_err(|error| match error {
                     StreamError::Wal(cause @ WalError::MissingFile { .. }) => {
-                        StreamError::MissingCheckpoint { file, cause }
+                        StreamError::MissingCheckpoint { file, cause: Box::new(cause) }
                     }
                     other => other,
                 });
