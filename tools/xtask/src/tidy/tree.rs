@@ -4,6 +4,8 @@ use crate::step;
 use anyhow::{Context, Result};
 use cargo_metadata::{Metadata, MetadataCommand};
 
+const PLATFORMS: [&str; 2] = ["x86_64-unknown-linux-gnu", "aarch64-unknown-linux-gnu"];
+
 pub struct Tree {
     /// Paths from the root, with `/`, sorted.
     pub files: Vec<String>,
@@ -23,7 +25,10 @@ impl Tree {
         let mut files: Vec<String> = list.lines().map(str::to_owned).collect();
         files.retain(|path| step::root().join(path).is_file());
         files.sort();
-        let metadata = MetadataCommand::new().current_dir(step::root()).exec();
+        // Libraries have other dependencies on platforms that Millrace does not run on.
+        let platforms = PLATFORMS.map(|it| format!("--filter-platform={it}"));
+        let metadata =
+            MetadataCommand::new().current_dir(step::root()).other_options(platforms).exec();
         Ok(Self { files, metadata: metadata.context("cargo metadata")? })
     }
 
