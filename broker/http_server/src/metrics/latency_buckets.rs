@@ -23,7 +23,7 @@ impl LatencyBuckets {
     /// Converts a histogram of microseconds. The sum has its precision: two significant digits.
     pub fn of(histogram: &Histogram<u32>) -> LatencyBuckets {
         let bounds =
-            HistogramBuckets::BOUNDS_US.iter().map(|us| *us as f64 / 1e6).chain([f64::MAX]);
+            HistogramBuckets::BOUNDS_US.iter().map(|us| *us as f64 / 1e6).chain([f64::INFINITY]);
         let mut buckets: Vec<(f64, u64)> = bounds.map(|bound| (bound, 0)).collect();
         let (mut sum_us, mut count) = (0, 0);
         for step in histogram.iter_recorded() {
@@ -48,6 +48,9 @@ impl EncodeMetric for LatencyBuckets {
 
 #[cfg(test)]
 mod tests {
+    use prometheus_client::encoding::text::encode;
+    use prometheus_client::registry::Registry;
+
     use super::*;
 
     #[test]
@@ -58,8 +61,20 @@ mod tests {
         }
         let all = LatencyBuckets::of(&histogram);
         let filled: Vec<_> = all.buckets.iter().filter(|(_, count)| *count > 0).copied().collect();
-        assert_eq!(filled, [(50e-6, 2), (100e-6, 1), (f64::MAX, 1)]);
+        assert_eq!(filled, [(50e-6, 2), (100e-6, 1), (f64::INFINITY, 1)]);
         assert_eq!(all.count, 4);
         assert!((59.0..60.0).contains(&all.sum_seconds), "{}", all.sum_seconds);
+    }
+
+    #[test]
+    fn the_last_bucket_is_written_with_an_infinite_bound() {
+        let mut histogram = Histogram::<u32>::new_with_bounds(1, 60_000_000, 2).unwrap();
+        histogram.record(59_000_000).unwrap();
+        let mut registry = Registry::default();
+        registry.register("wait", "A wait", LatencyBuckets::of(&histogram));
+
+        let mut text = String::new();
+        encode(&mut text, &registry).unwrap();
+        assert!(text.contains("wait_bucket{le=\"+Inf\"} 1\n"), "{text}");
     }
 }
