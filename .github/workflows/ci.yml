@@ -42,21 +42,40 @@ jobs:
       # The runner's user owns the workspace, and the container's user is root.
       - &trust-workspace
         run: git config --system safe.directory '*'
-      # Debian's Go and Node.js are too old for the test clients and the console's tests.
+      # Debian's toolchains are too old.
       - &go
         uses: actions/setup-go@v5
         with:
-          go-version: "1.26"
+          go-version: "1.27"
           cache: false
       - &node
         uses: actions/setup-node@v4
         with:
-          node-version: "20"
-      # For the tools that Debian lacks.
+          node-version: "26"
+      - &java
+        uses: actions/setup-java@v4
+        with:
+          distribution: temurin
+          java-version: "25"
+      - &maven
+        run: |
+          curl -fsS https://archive.apache.org/dist/maven/maven-3/3.10.3/binaries/apache-maven-3.10.3-bin.tar.gz | tar -xzC /opt
+          echo /opt/apache-maven-3.10.3/bin >>"$GITHUB_PATH"
+      # For the other toolchains, and for the tools that Debian lacks.
       - &micromamba
         uses: mamba-org/setup-micromamba@v2
         with:
           init-shell: none
+      # The compilers must find Debian's headers and libraries, and not those of their own sysroot.
+      - &gcc-cmake-python
+        run: |
+          micromamba create -y -p /opt/gcc -c conda-forge gxx_impl_linux-64=16
+          for name in cc gcc c++ g++; do
+            printf '#!/bin/sh\nexec /opt/gcc/bin/x86_64-conda-linux-gnu-%s --sysroot=/ "$@"\n' "$name" >"/usr/local/bin/$name"
+            chmod +x "/usr/local/bin/$name"
+          done
+          micromamba create -y -p /opt/tools -c conda-forge cmake=4.4 "python=$(cat .python-version)"
+          ln -s /opt/tools/bin/{cmake,python3,"python$(cat .python-version)"} /usr/local/bin
       - run: .ci/run
 
   list:
@@ -85,7 +104,10 @@ jobs:
       - *trust-workspace
       - *go
       - *node
+      - *java
+      - *maven
       - *micromamba
+      - *gcc-cmake-python
       - run: .ci/run --only "$STAGE"
         env:
           STAGE: ${{ matrix.stage }}
@@ -99,7 +121,10 @@ jobs:
     steps:
       - *checkout
       - *trust-workspace
+      - *java
+      - *maven
       - *micromamba
+      - *gcc-cmake-python
       # For profile-guided optimization.
       - run: rustup component add llvm-tools
       - run: cargo xtask dist
