@@ -5,6 +5,7 @@ import (
 	"context"
 	"maps"
 	"slices"
+	"sync"
 
 	"github.com/IBM/sarama"
 
@@ -152,9 +153,30 @@ func (handler) ConsumeClaim(session sarama.ConsumerGroupSession, claim sarama.Co
 	return nil
 }
 
+// cooperativeHandler also prints the changes of an assignment, which do not begin a new session.
+type cooperativeHandler struct {
+	handler
+	lock    sync.Mutex
+	claimed map[int]bool
+}
+
+func (h *cooperativeHandler) ConsumeClaim(session sarama.ConsumerGroupSession, claim sarama.ConsumerGroupClaim) error {
+	partition := int(claim.Partition())
+	h.changeAssignment(func() { h.claimed[partition] = true })
+	defer h.changeAssignment(func() { delete(h.claimed, partition) })
+	return h.handler.ConsumeClaim(session, claim)
+}
+
+func (h *cooperativeHandler) changeAssignment(change func()) {
+	h.lock.Lock()
+	defer h.lock.Unlock()
+	change()
+	driver.EmitAssigned(slices.Sorted(maps.Keys(h.claimed)))
+}
+
 var strategies = map[string]sarama.BalanceStrategy{
 	"range": sarama.NewBalanceStrategyRange(), "roundrobin": sarama.NewBalanceStrategyRoundRobin(),
-	"sticky": sarama.NewBalanceStrategySticky(),
+	"sticky": sarama.NewBalanceStrategySticky(), "cooperative-sticky": sarama.NewBalanceStrategyCooperativeSticky(),
 }
 
 func member(r driver.Request) {
@@ -169,8 +191,13 @@ func member(r driver.Request) {
 		<-driver.EndOfInput()
 		stop()
 	}()
+
+	var printer sarama.ConsumerGroupHandler = handler{r.Topic}
+	if r.Assignor == "cooperative-sticky" {
+		printer = &cooperativeHandler{handler: handler{r.Topic}, claimed: map[int]bool{}}
+	}
 	for ctx.Err() == nil {
-		driver.Must(group.Consume(ctx, []string{r.Topic}, handler{r.Topic}))
+		driver.Must(group.Consume(ctx, []string{r.Topic}, printer))
 	}
 	driver.Must(group.Close())
 	driver.Emit("left", nil)
