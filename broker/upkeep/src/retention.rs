@@ -130,7 +130,7 @@ impl Retention {
         }
         let on_full_drives = self.partitions.owned().into_iter().filter(|it| it.drive().is_full());
         let segment_bytes: u64 = on_full_drives.map(|it| it.log_summary().bytes).sum();
-        if self.wal.spare_bytes() > segment_bytes {
+        if self.wal.spare_bytes() + self.wal.unused_new_file_bytes() > segment_bytes {
             self.wal.delete_spare_files();
         }
     }

@@ -10,6 +10,7 @@ mod fenced_leader;
 mod full_drives;
 mod hung_drives;
 pub mod mutants;
+mod nearly_full_drives;
 mod needless_elections;
 mod sick_disks;
 mod warnings;

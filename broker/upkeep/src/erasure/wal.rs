@@ -13,10 +13,12 @@ use context::ShardContext;
 use local_store::wal::{Wal, WalError, WalPosition};
 use raft_group::GroupError;
 use replica::{Backlog, CheckpointFailure, Checkpointer, DiskState, Raft};
+use runtime::fs;
 use runtime::task::{self, Class};
 use runtime::time::sleep;
 
 use super::period::period;
+use crate::free_space::kept_free_bytes;
 
 /// The current and the next file may be stale, and the stream may replace a next file that is slow.
 const FILLERS_MAX: usize = 4;
@@ -27,6 +29,8 @@ enum EraseError {
     Starting,
     #[error("a drive of the WAL is full")]
     DiskFull,
+    #[error("a drive of the WAL needs {needed_bytes} free bytes to keep its reserve")]
+    LacksSpace { needed_bytes: u64 },
     #[error("a Raft group still needs them, for example because it has no majority")]
     StillNeeded,
     #[error(transparent)]
@@ -73,7 +77,12 @@ impl WalEraser {
             while let Err(error) = self.erase(&mut idle_sequence).await {
                 // One failure is usual if a leader changes at that moment.
                 if has_failed {
-                    tracing::info!(%error, "old WAL frames are not erased yet; will retry");
+                    if matches!(error, EraseError::LacksSpace { .. }) {
+                        // The drive is not full, so health reports nothing.
+                        tracing::warn!(%error, "old WAL frames are not erased yet; will retry");
+                    } else {
+                        tracing::info!(%error, "old WAL frames are not erased yet; will retry");
+                    }
                 }
                 has_failed = true;
                 sleep(period).await;
@@ -92,6 +101,11 @@ impl WalEraser {
         }
 
         for _ in 0..FILLERS_MAX {
+            if let Err(error) = self.check_space().await {
+                // Releases a file that an earlier filler has left, which the next attempt reuses.
+                self.backlog.schedule_checkpoint();
+                return Err(error);
+            }
             if !self.wal.leave_stale_file().await? {
                 break;
             }
@@ -107,5 +121,25 @@ impl WalEraser {
             true => Ok(()),
             false => Err(EraseError::StillNeeded),
         }
+    }
+
+    /// Fails if leaving a stale file could make a drive full. Retention may then delete the released
+    /// file, and each later erasure would stop produce and move leadership again.
+    async fn check_space(&self) -> Result<(), EraseError> {
+        let added_bytes = self.wal.bytes_to_leave_stale_file().await?;
+        if added_bytes == 0 {
+            return Ok(());
+        }
+
+        // All shards may erase at the same time.
+        let all_shards = added_bytes.saturating_mul(self.shard.count as u64);
+        let needed_bytes = kept_free_bytes(&self.shard).saturating_add(all_shards);
+        for drive in self.disk.wal_drives() {
+            let space = fs::disk_space(&drive.path).await;
+            if space.is_ok_and(|space| space.available < needed_bytes) {
+                return Err(EraseError::LacksSpace { needed_bytes });
+            }
+        }
+        Ok(())
     }
 }

@@ -34,6 +34,17 @@ impl Wal {
         self.supply.wake();
     }
 
+    /// The bytes by which the stream's files grow if [`Wal::leave_stale_file`] is called now. First
+    /// prepares the next file, which the stream needs in any case.
+    pub async fn bytes_to_leave_stale_file(&self) -> Result<u64, WalError> {
+        if !self.state.borrow().pool.writes_to_stale_file() {
+            return Ok(0);
+        }
+
+        self.prepare_next_file().await?;
+        Ok(self.state.borrow().pool.bytes_to_leave_file())
+    }
+
     /// If the current or the next file has stale bytes, lets the next frame begin the next file, and
     /// returns true.
     pub async fn leave_stale_file(&self) -> Result<bool, WalError> {

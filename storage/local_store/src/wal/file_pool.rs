@@ -395,6 +395,22 @@ impl FilePool {
         self.has_met_slow_file = false;
     }
 
+    /// The size of the new file, if all planned files exist without it.
+    pub fn unused_new_file_bytes(&self) -> u64 {
+        match &self.new_file {
+            Some(file) if self.missing() == 0 => file.bytes(),
+            _ => 0,
+        }
+    }
+
+    /// The space that leaving the current file takes: the next file then needs a successor, which a
+    /// released file or an unused new file may supply.
+    pub fn bytes_to_leave_file(&self) -> u64 {
+        let next_bytes = self.planned.get(&(self.number + 1)).copied().unwrap_or(0);
+        let unused_bytes = self.spares.bytes() + self.unused_new_file_bytes();
+        self.sizes.next_bytes(next_bytes).saturating_sub(unused_bytes)
+    }
+
     /// Leaves the current file as soon as the next one is ready.
     pub fn leave_file(&mut self) {
         self.is_leaving = true;

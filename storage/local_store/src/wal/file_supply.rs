@@ -235,6 +235,12 @@ impl Wal {
         self.state.borrow().pool.spares.bytes()
     }
 
+    /// Bytes of a new file that the stream has reserved but does not need yet.
+    /// [`Wal::delete_spare_files`] deletes that file too.
+    pub fn unused_new_file_bytes(&self) -> u64 {
+        self.state.borrow().pool.unused_new_file_bytes()
+    }
+
     /// Deletes queued files, then works on the first missing planned file, or else on a surplus or
     /// stale file. Returns `false` if there is none.
     async fn prepare_next(&self) -> Result<bool, WalError> {
