@@ -158,10 +158,15 @@ pub(crate) struct Isr {
 
 impl Isr {
     /// The ISR of a new leader: the members of its predecessor's ISR, and followers that already
-    /// have everything committed.
-    pub fn new(lag: &GroupLag, was_in_sync: impl Fn(ReplicaId) -> bool) -> Isr {
+    /// have everything committed. Either kind counts only if its offline replicas are known.
+    pub fn new(
+        lag: &GroupLag,
+        was_in_sync: impl Fn(ReplicaId) -> bool,
+        is_known: impl Fn(ReplicaId) -> bool,
+    ) -> Isr {
         let follower = |follower: &FollowerLag| {
-            let in_sync = follower.matched >= lag.committed || was_in_sync(follower.replica);
+            let is_current = follower.matched >= lag.committed || was_in_sync(follower.replica);
+            let in_sync = is_current && is_known(follower.replica);
             (follower.replica, Follower { in_sync, target: lag.committed.0, ..Follower::default() })
         };
         Isr { term: lag.term, checks: 0, followers: lag.followers.iter().map(follower).collect() }
@@ -241,7 +246,7 @@ mod tests {
                 responded_at: None,
                 is_bottleneck: false,
             };
-            let isr = Isr::new(&report(committed, follower), |_| was_in_sync);
+            let isr = Isr::new(&report(committed, follower), |_| was_in_sync, |_| true);
             Leader { isr, committed, follower, is_reachable: true, responds: true }
         }
 
@@ -327,6 +332,12 @@ mod tests {
         assert_eq!(members(Leader::elected(10, 9, false)), 0);
         let unconfirmed = (STALLED_CHECKS, left(Departure::Unconfirmed));
         assert_eq!(Leader::elected(10, 0, true).run(0, 0), Some(unconfirmed));
+    }
+
+    #[test]
+    fn a_new_leader_leaves_out_a_follower_whose_offline_replicas_are_unknown() {
+        let lag = report(10, Leader::in_sync().follower);
+        assert_eq!(Isr::new(&lag, |_| true, |_| false).followers().count(), 0);
     }
 
     #[test]

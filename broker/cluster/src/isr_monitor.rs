@@ -92,9 +92,11 @@ impl IsrTracker {
         let view = image.groups.get(&group).filter(|view| view.voters.len() > 1);
         let Some(view) = view.filter(|_| self.peers.is_clustered()) else { return };
         let Some(lag) = self.raft.report_lag(group) else { return };
-        let isr = Isr::new(&lag, |replica| {
-            was_in_sync(view, &lag, replica) && self.reaches(group, replica)
-        });
+        let isr = Isr::new(
+            &lag,
+            |replica| was_in_sync(view, &lag, replica) && self.reaches(group, replica),
+            |replica| self.is_known(group, replica),
+        );
         self.raft.set_in_sync(group, isr.followers().collect(), self.lag_bounds().bytes);
         self.groups.borrow_mut().insert(group, isr);
     }
@@ -144,6 +146,7 @@ impl IsrTracker {
         });
         // After the checks, so that each failure is seen by at least one.
         self.reconnections.ask_reconnected();
+        self.reconnections.ask_unknown();
         self.shard.metrics.isr_lag_bytes.set(lag_bytes);
         if let Ok(mut published) = self.shard.metrics.follower_lag.lock() {
             *published = by_node;
@@ -175,7 +178,12 @@ impl IsrTracker {
         let takes_part = |node: &NodeId| image.is_live(*node) && !image.lags_in(group, *node);
         let Some(node) = node_of(to).filter(takes_part) else { return false };
         let peer = self.peers.host_on(node, group).map(|shard| PeerId { node: node.0, shard });
-        peer.is_some_and(|peer| !self.reconnections.is_pending(peer))
+        peer.is_some_and(|peer| !self.reconnections.is_pending(peer)) && self.is_known(group, to)
+    }
+
+    /// Whether this node has learnt the offline replicas of a follower since its own start.
+    fn is_known(&self, group: RaftGroupId, follower: ReplicaId) -> bool {
+        node_of(follower).is_some_and(|node| !self.reconnections.is_unknown(node, group))
     }
 
     fn lag_bounds(&self) -> LagBounds {

@@ -3,15 +3,19 @@
 //! Lives on: every shard of a cluster node. A shard that has started without a drive acknowledges
 //! Raft entries like any other, and its announcement of the offline replicas may come later. So it
 //! counts as connected again only once this node's image has the offline replicas that it reports.
+//!
+//! The same holds after this node's own start: it has missed the earlier announcements, although no
+//! connection has failed. A shard asks the other replicas of its partitions at once, so that a
+//! later election does not wait for their responses.
 
 use std::cell::RefCell;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use std::time::Duration;
 
 use context::Images;
-use metadata::{NodeId, PartitionId};
-use replica::{Membership, ReplicaShard, Spills};
+use metadata::{METADATA_GROUP, NodeId, PartitionId, RaftGroupId};
+use replica::{Membership, Partitions, ReplicaObserver, ReplicaShard, Spills};
 use rpc::{CallError, CallFailure, PeerId};
 use runtime::task::{self, Class};
 use serde::{Deserialize, Serialize};
@@ -39,17 +43,22 @@ enum Stage {
 /// Follows the peer shards from a failed connection until their replicas can be trusted again.
 pub(crate) struct Reconnections {
     images: Images,
+    partitions: Partitions,
     spills: Rc<Spills>,
     membership: Membership,
     peers: Rc<Peers>,
     pending: RefCell<BTreeMap<PeerId, Stage>>,
+    /// The voters whose offline replicas have been unknown since this node's start. `None` until
+    /// the shard has opened its partitions. Kept by group, because a node's shard count may change.
+    unknown: RefCell<Option<BTreeSet<(NodeId, RaftGroupId)>>>,
 }
 
 impl Reconnections {
     pub fn new(replicas: &ReplicaShard, peers: &Rc<Peers>) -> Rc<Reconnections> {
-        let ReplicaShard { images, spills, membership, .. } = replicas;
-        let part = Rc::new(context::part!(Reconnections: images, spills, membership, peers;
-            pending: RefCell::default()));
+        let ReplicaShard { images, partitions, spills, membership, .. } = replicas;
+        let part = Rc::new(context::part!(Reconnections: images, partitions, spills, membership,
+            peers; pending: RefCell::default(), unknown: RefCell::default()));
+        replicas.observers.add(&part);
         peers.register(&part, async |OfflineOnShard, it: Rc<Self>| it.offline_replicas());
         part
     }
@@ -65,6 +74,31 @@ impl Reconnections {
 
     pub fn is_pending(&self, peer: PeerId) -> bool {
         self.pending.borrow().contains_key(&peer)
+    }
+
+    /// Whether the image may lack offline replicas in `group` that `node` announced before this
+    /// node started.
+    pub fn is_unknown(&self, node: NodeId, group: RaftGroupId) -> bool {
+        // The metadata group has no partitions, and elects its leader before hosting starts.
+        if group == METADATA_GROUP {
+            return false;
+        }
+        self.unknown.borrow().as_ref().is_none_or(|unknown| unknown.contains(&(node, group)))
+    }
+
+    /// Asks the live voters whose offline replicas are unknown. Two followers are usually not
+    /// connected, so this does not wait for a connection.
+    pub fn ask_unknown(self: &Rc<Self>) {
+        let image = self.images.current();
+        let unknown = self.unknown.borrow();
+        for &(node, group) in unknown.iter().flatten().filter(|(node, _)| image.is_live(*node)) {
+            let Some(shard) = self.peers.host_on(node, group) else { continue };
+            let peer = PeerId { node: node.0, shard };
+            let earlier = self.pending.borrow_mut().insert(peer, Stage::Asked);
+            if earlier != Some(Stage::Asked) {
+                task::spawn(Class::Latency, self.clone().ask(peer)).detach();
+            }
+        }
     }
 
     /// Asks the peer shards that are connected again.
@@ -95,8 +129,31 @@ impl Reconnections {
         let mut pending = self.pending.borrow_mut();
         if is_known && pending.get(&peer) == Some(&Stage::Asked) {
             pending.remove(&peer);
+            self.note_known(peer);
         } else {
             pending.insert(peer, Stage::Disconnected);
         }
+    }
+
+    fn note_known(&self, peer: PeerId) {
+        if let Some(unknown) = self.unknown.borrow_mut().as_mut() {
+            unknown.retain(|&(node, group)| {
+                node.0 != peer.node || self.peers.host_on(node, group) != Some(peer.shard)
+            });
+        }
+    }
+}
+
+impl ReplicaObserver for Reconnections {
+    fn hosting_started(self: Rc<Self>) {
+        let image = self.images.current();
+        let mut unknown = BTreeSet::new();
+        for group in self.partitions.ids().into_iter().filter_map(|id| image.group_of(id)) {
+            let others = image.voters(group).iter().filter(|node| **node != image.node);
+            unknown.extend(others.map(|node| (*node, group)));
+        }
+
+        *self.unknown.borrow_mut() = Some(unknown);
+        self.ask_unknown();
     }
 }

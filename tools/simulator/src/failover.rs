@@ -12,6 +12,7 @@ mod hung_drives;
 pub mod mutants;
 mod nearly_full_drives;
 mod needless_elections;
+mod restarted_leader;
 mod sick_disks;
 mod warnings;
 
