@@ -8,8 +8,9 @@
 //! which cannot know before it reads it. Or the node has a placeholder for it, and a fault hit its
 //! segment on some node: a copy skips what no available replica can supply.
 //!
-//! The monitor sees a join only at its next poll, and a drive may be destroyed in between. The
-//! batches that were on it count for that join, but not for a later one or for staying in the ISR.
+//! The monitor sees a join only at its next poll, and a drive may be destroyed in between. A
+//! running node may also join before its probe has found the drive missing. The batches that were
+//! on the drive count for such a join, but not for a later one or for staying in the ISR.
 
 use super::client::Client;
 use super::partition_view::{LATEST, PartitionView};
@@ -137,13 +138,12 @@ impl Monitor {
         None
     }
 
-    /// Whether the node had the batch at `offset` on a drive that was destroyed after `out_at`.
+    /// Whether the node lost the batch at `offset` with a drive, and could not know at `out_at`.
     fn is_lost_with_drive(&self, node: usize, offset: i64, out_at: Instant) -> bool {
         let drive = self.cluster.destroyed_drive.borrow();
-        let is_lost =
-            drive.as_ref().is_some_and(|it| it.lost_after(&self.at, node, offset, out_at));
+        let is_lost = drive.as_ref().is_some_and(|it| it.excuses(&self.at, node, offset, out_at));
         if is_lost {
-            self.cluster.mark("a drive was destroyed right after its replica joined the ISR");
+            self.cluster.mark("a drive was destroyed as its replica joined the ISR");
         }
         is_lost
     }
