@@ -281,6 +281,53 @@ fn a_partition_can_stop_at_its_first_failed_record_until_it_is_resumed() {
     assert_eq!((statistics.records_written, statistics.records_failed), (4, 7));
 }
 
+/// Partition 0 stops at a failure, its leader is silent, and records expire after 400 ms.
+fn stopping_with_a_silent_leader(is_conditional: bool) -> World {
+    let mut options = options();
+    options.delivery_timeout = Duration::from_millis(400);
+    options.stop_on_failure = !is_conditional;
+
+    let mut world = warm(options);
+    if is_conditional {
+        world.session.producer(0).expect_offset(world.topic.partition(0), 1).unwrap();
+    }
+    world.silent.insert(0);
+    world
+}
+
+#[test]
+fn a_stopped_partition_reports_no_success_for_a_batch_that_was_in_flight() {
+    for is_conditional in [false, true] {
+        let mut world = stopping_with_a_silent_leader(is_conditional);
+        world.send(0, 1..2);
+        world.run_ms(200);
+        world.send(0, 2..3);
+        world.run_ms(250);
+        assert_eq!(outcomes(&mut world), "?");
+
+        world.silent.clear();
+        world.run_ms(50);
+        assert_eq!(world.brokers.logs[0].numbers(), [0, 1, 2]);
+        assert_eq!(outcomes(&mut world), "?");
+    }
+}
+
+#[test]
+fn a_stopped_partition_reports_no_success_for_a_batch_that_was_acknowledged_early() {
+    for is_conditional in [false, true] {
+        let mut world = stopping_with_a_silent_leader(is_conditional);
+        world.send(0, 1..3);
+
+        // The second batch is acknowledged, and the retry of the first one gets no response.
+        world.fault(ApiKey::Produce, Fault::ServeAndReject(ErrorCode::RequestTimedOut));
+        world.blocked = Some(ApiKey::Produce);
+        world.silent.clear();
+        world.run_ms(500);
+        assert_eq!(world.brokers.logs[0].numbers(), [0, 1, 2]);
+        assert_eq!(outcomes(&mut world), "??");
+    }
+}
+
 #[test]
 fn writes_resume_although_the_leader_awaits_the_retry_of_an_expired_batch() {
     for (pipelined, expected) in [(2..2, "?W"), (2..3, "??W")] {

@@ -98,11 +98,20 @@ impl Queue {
         self.batches.iter_mut().for_each(|batch| batch.fail(error.clone()));
     }
 
-    /// Stops once a failure is due for delivery. The gap in the sequences keeps pending attempts
-    /// from being written, and they are awaited so that this is certain.
+    /// Stops once a failure is due for delivery. Pending attempts are awaited, because a rejection
+    /// makes it certain that they are not written.
+    ///
+    /// A batch with an unknown outcome may be in the log, and then later batches can succeed. They
+    /// end as unknown too, or the application would act on them without the earlier records.
     pub fn stop_after_failure(&mut self) {
-        let finished = self.batches.iter().take_while(|batch| batch.outcome.is_some());
-        self.is_stopped = self.follows_failure(finished.count());
+        for batch in self.batches.iter_mut().take_while(|batch| batch.outcome.is_some()) {
+            if batch.failure().is_some() {
+                self.is_stopped = true;
+            } else if self.is_stopped {
+                batch.outcome = Some(Outcome::Unknown(Error::EarlierRecordFailed));
+            }
+        }
+
         if self.is_stopped && !self.is_in_flight() {
             self.fail_all(&Error::EarlierRecordFailed);
         }
