@@ -59,6 +59,48 @@ async fn batches(log: &Log, mut offset: i64) -> Vec<BatchHeader> {
 }
 
 #[test]
+fn a_deleted_key_does_not_return_after_a_corrupt_segment_is_restored() {
+    runtime::block_on(async {
+        let scratch = Scratch::new();
+        let dir = scratch.path().join("t-0");
+        let log = open(&dir, LogState::new(0, NOW));
+        append(&log, record("deleted later", Some("v"), None), &[]).await;
+        for at in 1..120 {
+            let (key, value) = if at == 80 { ("deleted later", None) } else { ("a", Some("v")) };
+            append(&log, record(key, value, None), &[]).await;
+        }
+        let state = checkpoint(&log).await;
+        drop(log);
+
+        let mut image = take_image(&dir).await;
+        let name = format!("{:020}.log", bases(&image)[2]);
+        let intact = image[&name].clone();
+        *image.get_mut(&name).unwrap().last_mut().unwrap() ^= 0x01;
+        put_image(&dir, &image).await;
+
+        let log = open(&dir, state);
+        log.compact(NOW, CompactionBounds::NONE, MAP_BYTES).await.unwrap();
+        assert!(log.cleaned_offset() > 80);
+        assert_eq!(log.dirty(NOW).await.unwrap().bytes, 0);
+        let state = checkpoint(&log).await;
+        drop(log);
+
+        let mut image = take_image(&dir).await;
+        image.insert(name, intact);
+        put_image(&dir, &image).await;
+
+        let log = open(&dir, state);
+        for round in 1..=2 {
+            let now_ms = NOW + round * 10 * KEPT_MS;
+            log.compact(now_ms, CompactionBounds::NONE, MAP_BYTES).await.unwrap();
+        }
+        let left = Vec::from_iter(batches(&log, 0).await.iter().map(|it| it.base_offset));
+        assert!(!left.contains(&80), "the tombstone has expired: {left:?}");
+        assert!(!left.contains(&0), "the deleted value is back: {left:?}");
+    });
+}
+
+#[test]
 fn compaction_skips_a_corrupt_segment_and_earlier_ones_and_compacts_later_ones() {
     runtime::block_on(async {
         type Corruption = fn(&mut Vec<u8>);

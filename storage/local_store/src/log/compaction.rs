@@ -18,7 +18,6 @@ use super::error::LogError;
 use super::log_dir::LogDir;
 use super::partition_log::{Inner, Log};
 use super::segments::ClosedSegment;
-use super::state::LogState;
 use crate::cleaner::{AbortedBatches, BatchFilter, Kept, OffsetMap, Tombstone, empty_batch};
 
 /// A larger key map is freed on another thread; unmapping takes about 0.1 ms per MiB.
@@ -164,7 +163,10 @@ impl Log {
         let end_offset = self.inner.borrow().segments.end_of(last.base_offset);
         let (aborted, producers) = self.scan_transactions(&segments, end_offset, now_ms).await?;
         let aborted_batches = Arc::new(AbortedBatches::new(&aborted));
-        let (dir, dirty) = (&self.dir, self.cleaned_offset()..end_offset);
+        // Segments that earlier passes have skipped may have records that those passes did not remove.
+        let dirty_start =
+            if is_corrupt { self.cleaned_offset() } else { self.state().cleaned_offset };
+        let (dir, dirty) = (&self.dir, dirty_start..end_offset);
         let map =
             KeyCollector::build_offset_map(dir, &segments, dirty, &aborted_batches, map_bytes_max)
                 .await?;
@@ -190,7 +192,12 @@ impl Log {
         };
         // Another pass would not remove a tombstone after a corrupt segment.
         self.inner.borrow_mut().next_tombstone = next_tombstone.filter(|_| !is_corrupt);
-        self.inner.borrow_mut().segments.set_cleaned_offset(cleaned_offset);
+        if is_corrupt {
+            self.inner.borrow_mut().cleaned_after_corruption = cleaned_offset;
+        } else {
+            self.inner.borrow_mut().cleaned_after_corruption = 0;
+            self.inner.borrow_mut().segments.set_cleaned_offset(cleaned_offset);
+        }
         Ok(Compacted {
             cleaned_offset,
             is_partial: cleaned_offset < end_offset,
@@ -354,7 +361,8 @@ impl Inner {
 
     /// The dirty portion, based on each segment's largest timestamp, and the oldest dirty segment.
     fn dirty_segments(&self, now_ms: i64) -> (Dirty, Option<ClosedSegment>) {
-        let LogState { closed_bytes, cleaned_offset, .. } = *self.segments.state();
+        let closed_bytes = self.segments.state().closed_bytes;
+        let cleaned_offset = self.cleaned_offset();
         let mut found = Dirty { total: closed_bytes, ..Dirty::default() };
         let mut oldest = None;
         // A partly compacted segment counts as entirely dirty.

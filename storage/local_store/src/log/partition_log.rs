@@ -55,6 +55,9 @@ pub(super) struct Inner {
     pub is_tidied: bool,
     /// The compacted tombstone that expires first. Until a pass has looked, an expired one is assumed.
     pub next_tombstone: Option<Tombstone>,
+    /// How far the segments after a corrupt one are compacted among themselves. It is not stored,
+    /// because their keys must be mapped again if an operator restores the corrupt segment.
+    pub cleaned_after_corruption: i64,
 }
 
 impl Inner {
@@ -76,7 +79,13 @@ impl Inner {
             is_tidied: false,
             next_tombstone: (state.cleaned_offset > 0)
                 .then_some(Tombstone { horizon_ms: 0, offset: 0 }),
+            cleaned_after_corruption: 0,
         }
+    }
+
+    /// See [`Log::cleaned_offset`].
+    pub fn cleaned_offset(&self) -> i64 {
+        self.segments.state().cleaned_offset.max(self.cleaned_after_corruption)
     }
 }
 
@@ -159,7 +168,7 @@ impl Log {
 
     /// The offset below which this log has been compacted.
     pub fn cleaned_offset(&self) -> i64 {
-        self.state().cleaned_offset
+        self.inner.borrow().cleaned_offset()
     }
 
     /// Bytes of all batches on disk, including those before the log start offset.
