@@ -10,7 +10,7 @@ use checker::{Assignment, Observation, OpId, OpKind, Outcome};
 use protocol::ErrorCode;
 use protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use protocol::messages::fetch_response::PartitionData;
-use protocol::messages::{BrokerId, FetchRequest};
+use protocol::messages::{BrokerId, FetchRequest, FetchResponse};
 use runtime::task::{Class, spawn};
 use runtime::time::{Instant, sleep};
 use std::collections::BTreeMap;
@@ -168,8 +168,10 @@ impl Reader {
         cluster.history.borrow_mut().polled_as(op, Assignment::Assigned, false);
         let (incarnation, deleted) = (cluster.incarnation(target), cluster.deletion(at).done);
         let response = self.client.send_request(target, &request).await;
-        let Ok(response) = response.as_ref().map(|response| &response.responses[0].partitions[0])
-        else {
+        // A node that stops while the fetch waits for memory responds as to a throttled fetch (KIP-219).
+        let is_throttled = |it: &FetchResponse| it.responses.is_empty() && it.throttle_time_ms > 0;
+        let response = response.as_ref().ok().filter(|it| !is_throttled(it));
+        let Some(response) = response.map(|it| &it.responses[0].partitions[0]) else {
             cluster.end(op, Outcome::Info);
             self.preferred.remove(at);
             self.client.forget_leaders();
