@@ -329,6 +329,29 @@ fn a_stopped_partition_reports_no_success_for_a_batch_that_was_acknowledged_earl
 }
 
 #[test]
+fn a_stopped_partition_reports_no_success_for_a_batch_behind_an_unfinished_one() {
+    for is_conditional in [false, true] {
+        let mut world = stopping_with_a_silent_leader(is_conditional);
+        world.send(0, 1..2);
+        world.run_ms(200);
+        world.send(0, 2..4);
+
+        // The third batch is acknowledged, and the second one still awaits its retry when the first expires.
+        for _ in 0..2 {
+            world.fault(ApiKey::Produce, Fault::ServeAndReject(ErrorCode::RequestTimedOut));
+        }
+        world.silent.clear();
+        world.run_ms(2);
+        for _ in 0..100 {
+            world.fault(ApiKey::Produce, Fault::ServeAndReject(ErrorCode::RequestTimedOut));
+        }
+        world.run_ms(500);
+        assert_eq!(world.brokers.logs[0].numbers(), [0, 1, 2, 3]);
+        assert_eq!(outcomes(&mut world), "???");
+    }
+}
+
+#[test]
 fn writes_resume_although_the_leader_awaits_the_retry_of_an_expired_batch() {
     for (pipelined, expected) in [(2..2, "?W"), (2..3, "??W")] {
         let mut world = warm(options());

@@ -104,15 +104,20 @@ impl Queue {
     /// A batch with an unknown outcome may be in the log, and then later batches can succeed. They
     /// end as unknown too, or the application would act on them without the earlier records.
     pub fn stop_after_failure(&mut self) {
-        for batch in self.batches.iter_mut().take_while(|batch| batch.outcome.is_some()) {
-            if batch.failure().is_some() {
-                self.is_stopped = true;
-            } else if self.is_stopped {
+        let finished = self.batches.iter().take_while(|batch| batch.outcome.is_some());
+        let written = finished.take_while(|batch| batch.failure().is_none()).count();
+        let stops_at = if self.is_stopped { 0 } else { written };
+        self.is_stopped |= self.batches.get(written).is_some_and(|batch| batch.failure().is_some());
+        if !self.is_stopped {
+            return;
+        }
+
+        for batch in self.batches.iter_mut().skip(stops_at) {
+            if matches!(batch.outcome, Some(Outcome::Written { .. })) {
                 batch.outcome = Some(Outcome::Unknown(Error::EarlierRecordFailed));
             }
         }
-
-        if self.is_stopped && !self.is_in_flight() {
+        if !self.is_in_flight() {
             self.fail_all(&Error::EarlierRecordFailed);
         }
     }
