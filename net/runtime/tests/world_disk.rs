@@ -24,7 +24,7 @@ fn synced_data_survives_a_power_cut_and_unsynced_data_may_not() {
             async move {
                 let file = File::open("/log", &OpenOptions::READ_WRITE_CREATE).await.unwrap();
                 fs::sync_dir("/").await.unwrap();
-                for i in 0.. {
+                for i in 0..=u64::MAX {
                     let block = Bytes::from(vec![i as u8 + 1; 700]);
                     file.write_all_at(i * 700, block).await.unwrap();
                     if i % 3 == 2 {
