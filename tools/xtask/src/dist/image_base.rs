@@ -1,6 +1,6 @@
 //! The image's lower layer: what a base image would supply, taken from the build host's packages.
 //!
-//! The binary was linked against this host's libraries, so these are the ones known to fit. Only
+//! The binary was linked on this host, so its libraries are the ones known to fit. Only
 //! files of Debian packages are copied, each with its package's licence and version. Nothing comes
 //! from the host's `/etc`, where its users and its private certificate authorities are.
 
@@ -11,7 +11,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
-use std::process::Stdio;
+use std::process::{Command, Stdio};
 
 /// The user and group of the node, as in `deploy/Containerfile`.
 pub const USER_ID: u32 = 999;
@@ -102,16 +102,29 @@ fn under_usr(path: &Path) -> String {
     format!("usr/{}", relative.display())
 }
 
+/// The libraries of `file` in the loader's default directories, which are all that the image
+/// searches. The host's cache may prefer others, such as those of a compiler in `/opt`.
 fn libraries_of(file: &Path) -> Result<Vec<PathBuf>> {
-    let mut ldd = step::command("ldd");
+    let cached = list_libraries(&mut step::command("ldd"), file)?;
+    let Some(loader) = cached.iter().find(|path| is_loader(path)) else { return Ok(cached) };
+
+    list_libraries(step::command(loader).args(["--inhibit-cache", "--list"]), file)
+}
+
+fn is_loader(path: &Path) -> bool {
+    path.file_name().is_some_and(|name| name.to_string_lossy().starts_with("ld-linux"))
+}
+
+/// Runs `ldd`, or a command with the same output.
+fn list_libraries(ldd: &mut Command, file: &Path) -> Result<Vec<PathBuf>> {
     ldd.arg(file).env_remove("LD_LIBRARY_PATH").env_remove("LD_PRELOAD").env("LC_ALL", "C");
     // It exits with 1 for some static binaries.
-    let output = ldd.output().context("cannot start ldd")?;
+    let output = ldd.output().with_context(|| format!("cannot start {ldd:?}"))?;
     let printed = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
     if printed.contains("not a dynamic executable") {
         return Ok(Vec::new());
     }
-    ensure!(output.status.success(), "ldd {} failed: {printed}", file.display());
+    ensure!(output.status.success(), "{ldd:?} failed: {printed}");
     parse_libraries(&printed).with_context(|| format!("cannot package {}", file.display()))
 }
 
@@ -119,7 +132,7 @@ fn libraries_of(file: &Path) -> Result<Vec<PathBuf>> {
 fn parse_libraries(printed: &str) -> Result<Vec<PathBuf>> {
     let mut paths = Vec::new();
     for line in printed.lines().map(str::trim) {
-        ensure!(!line.ends_with("not found"), "{line}");
+        ensure!(!line.contains(" not found"), "{line}");
         paths.extend(line.split(' ').find(|word| word.starts_with('/')).map(PathBuf::from));
     }
     Ok(paths)
@@ -185,6 +198,21 @@ mod tests {
     fn a_missing_library_is_named() {
         let error = parse_libraries("\tlibgcc_s.so.1 => not found\n").unwrap_err();
         assert_eq!(error.to_string(), "libgcc_s.so.1 => not found");
+    }
+
+    #[test]
+    fn a_library_that_is_too_old_is_named() {
+        let line = "a: /lib/libgcc_s.so.1: version `GCC_14.0.0' not found (required by a)";
+        assert_eq!(parse_libraries(line).unwrap_err().to_string(), line);
+    }
+
+    #[test]
+    fn libraries_come_from_the_directories_that_the_image_searches() {
+        let libraries = libraries_of(&std::env::current_exe().unwrap()).unwrap();
+        assert!(libraries.iter().any(|path| path.ends_with("libgcc_s.so.1")), "{libraries:?}");
+        for library in libraries {
+            assert!(under_usr(&library).starts_with("usr/lib"), "{}", library.display());
+        }
     }
 
     #[test]
