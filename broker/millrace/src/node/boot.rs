@@ -379,12 +379,6 @@ async fn coordinate_boot(
             .on(to, move |there| async move { there.replicas.installer.start_hosting(image).await })
     });
     join_all(host).await;
-    join_all(shard.shards().map(|to| {
-        shard.on(to, |there| async move {
-            there.replicas.reassigned.open_recovered_adding_replicas().await
-        })
-    }))
-    .await;
     shard.upkeep.strays.collect_abandoned_replicas(&mut moved_away).await;
     let ready = shard.shards().map(|to| {
         shard.on(to, |there| async move {

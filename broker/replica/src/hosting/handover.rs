@@ -465,6 +465,40 @@ mod tests {
     }
 
     #[test]
+    fn an_added_replica_is_handed_over_if_it_moves_while_the_node_starts() {
+        on_two_shards(|first| async move {
+            let group = RaftGroupId(5);
+            let create = MetadataRecord::CreateRaftGroup { group, voters: vec![NodeId(2)] };
+            let sealed = MetadataRecord::SealReassignment { topic: TOPIC, index: 0, at: 0 };
+            install(&first, &[create, begin(group), finish(group), begin(FIRST_GROUP), sealed])
+                .await;
+            let at_registration = first.images.current();
+
+            for to in first.shards() {
+                first.on(to, |there| async move { there.membership.join() }).await;
+            }
+            let lagging = RedundancyRecord::lagging(ID, NodeId(1), true);
+            let records = [finish(FIRST_GROUP), begin(SECOND_GROUP), finish(SECOND_GROUP), lagging];
+            install(&first, &records).await;
+
+            for to in first.shards() {
+                let image = at_registration.clone();
+                let host = |there: Rc<ReplicaShard>| async move {
+                    there.installer.start_hosting(image).await;
+                };
+                first.on(to, host).await;
+                complete_startup(&first, to).await;
+            }
+            let group_on_arrival = |there: Rc<ReplicaShard>| async move {
+                there.handovers.wait_ended(ID).await;
+                there.partitions.get(ID).map(|partition| partition.state().group())
+            };
+            assert_eq!(first.on(SECOND_SHARD, group_on_arrival).await, Some(SECOND_GROUP));
+            assert!(first.partitions.get(ID).is_none());
+        });
+    }
+
+    #[test]
     fn a_pending_erasure_moves_with_its_partition_below_format_version_15() {
         on_a_shard(|bench| async move {
             let (shard, id) = (&bench.shard, PartitionId { topic: TOPIC, index: 0 });

@@ -142,6 +142,8 @@ impl ImageInstaller {
         if self.membership.is_member() {
             self.membership.set_registered();
             self.open_owned_partitions(&image);
+            self.reassigned.open_recovered_adding_replicas(&image);
+
             let newest = self.images.current();
             let delta = ImageDelta::between(&image, &newest);
             let (left, gone) = self.follow_topics(&delta);

@@ -124,6 +124,8 @@ impl ReassignedReplicas {
             let recorded =
                 image.reassignment_of(id).filter(|_| image.format_version() >= FormatVersion::V7);
             partition.state.borrow_mut().begin_adding(recorded.map(|it| it.id));
+            // A reassignment that a later image has begun must not continue these files.
+            partition.created_at.set(image.index);
             self.partitions.insert(partition);
         }
     }
@@ -142,20 +144,15 @@ impl ReassignedReplicas {
     }
 
     /// Opens the replicas that were being added when the node stopped, while their checkpointed
-    /// state is still available. Called once every shard has opened its own partitions.
+    /// state is still available. `image` is the one from which every shard starts hosting, so no
+    /// other shard has them.
     ///
-    /// A replica that was removed before or during this startup and is being added again does not
-    /// match the checkpoint. Its files are deleted, and it is opened empty afterwards.
-    pub async fn open_recovered_adding_replicas(self: &Rc<Self>) {
-        let image = self.images.current();
-        let index = image.index;
-        for id in image.reassignments.keys().copied().filter(|id| self.is_adding_here(&image, *id))
-        {
-            let is_gone = move |there: Rc<Self>| async move { there.is_gone(id, index) };
-            let gone = self.all_shards(is_gone).await;
-            let image = self.images.current();
-            if gone && self.is_adding_here(&image, id) && !self.has_earlier_files(&image, id) {
-                self.open_adding_replica(&image, id);
+    /// A replica that was removed before this startup and is being added again does not match the
+    /// checkpoint. Its files are deleted, and it is opened empty afterwards.
+    pub(crate) fn open_recovered_adding_replicas(&self, image: &Image) {
+        for id in image.reassignments.keys().copied() {
+            if self.is_adding_here(image, id) && !self.has_earlier_files(image, id) {
+                self.open_adding_replica(image, id);
             }
         }
     }
