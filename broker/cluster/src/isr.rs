@@ -158,15 +158,15 @@ pub(crate) struct Isr {
 
 impl Isr {
     /// The ISR of a new leader: the members of its predecessor's ISR, and followers that already
-    /// have everything committed. Either kind counts only if its offline replicas are known.
+    /// have everything committed. Either kind counts only if it is reachable, as in a check.
     pub fn new(
         lag: &GroupLag,
         was_in_sync: impl Fn(ReplicaId) -> bool,
-        is_known: impl Fn(ReplicaId) -> bool,
+        is_reachable: impl Fn(ReplicaId) -> bool,
     ) -> Isr {
         let follower = |follower: &FollowerLag| {
             let is_current = follower.matched >= lag.committed || was_in_sync(follower.replica);
-            let in_sync = is_current && is_known(follower.replica);
+            let in_sync = is_current && is_reachable(follower.replica);
             (follower.replica, Follower { in_sync, target: lag.committed.0, ..Follower::default() })
         };
         Isr { term: lag.term, checks: 0, followers: lag.followers.iter().map(follower).collect() }
@@ -335,7 +335,7 @@ mod tests {
     }
 
     #[test]
-    fn a_new_leader_leaves_out_a_follower_whose_offline_replicas_are_unknown() {
+    fn a_new_leader_leaves_out_an_unreachable_follower_that_has_everything() {
         let lag = report(10, Leader::in_sync().follower);
         assert_eq!(Isr::new(&lag, |_| true, |_| false).followers().count(), 0);
     }

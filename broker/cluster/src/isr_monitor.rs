@@ -94,8 +94,8 @@ impl IsrTracker {
         let Some(lag) = self.raft.report_lag(group) else { return };
         let isr = Isr::new(
             &lag,
-            |replica| was_in_sync(view, &lag, replica) && self.reaches(group, replica),
-            |replica| self.is_known(group, replica),
+            |replica| was_in_sync(view, &lag, replica),
+            |replica| self.reaches(group, replica),
         );
         self.raft.set_in_sync(group, isr.followers().collect(), self.lag_bounds().bytes);
         self.groups.borrow_mut().insert(group, isr);
@@ -177,13 +177,7 @@ impl IsrTracker {
         let image = self.images.current();
         let takes_part = |node: &NodeId| image.is_live(*node) && !image.lags_in(group, *node);
         let Some(node) = node_of(to).filter(takes_part) else { return false };
-        let peer = self.peers.host_on(node, group).map(|shard| PeerId { node: node.0, shard });
-        peer.is_some_and(|peer| !self.reconnections.is_pending(peer)) && self.is_known(group, to)
-    }
-
-    /// Whether this node has learnt the offline replicas of a follower since its own start.
-    fn is_known(&self, group: RaftGroupId, follower: ReplicaId) -> bool {
-        node_of(follower).is_some_and(|node| !self.reconnections.is_unknown(node, group))
+        self.reconnections.knows_offline_replicas(node, group)
     }
 
     fn lag_bounds(&self) -> LagBounds {

@@ -72,13 +72,17 @@ impl Reconnections {
         self.pending.borrow_mut().insert(peer, Stage::Disconnected);
     }
 
-    pub fn is_pending(&self, peer: PeerId) -> bool {
-        self.pending.borrow().contains_key(&peer)
+    /// Whether the image has every offline replica of `node` in `group`, as far as this shard can
+    /// tell.
+    pub fn knows_offline_replicas(&self, node: NodeId, group: RaftGroupId) -> bool {
+        let Some(shard) = self.peers.host_on(node, group) else { return false };
+        let is_pending = self.pending.borrow().contains_key(&PeerId { node: node.0, shard });
+        !is_pending && !self.is_unknown(node, group)
     }
 
     /// Whether the image may lack offline replicas in `group` that `node` announced before this
     /// node started.
-    pub fn is_unknown(&self, node: NodeId, group: RaftGroupId) -> bool {
+    fn is_unknown(&self, node: NodeId, group: RaftGroupId) -> bool {
         // The metadata group has no partitions, and elects its leader before hosting starts.
         if group == METADATA_GROUP {
             return false;

@@ -1,7 +1,8 @@
-//! A leader that has just restarted has missed the announcements of offline replicas.
+//! A new leader may not know of an offline replica yet: either it has just restarted and missed the
+//! announcements, or the replica's node has.
 
 use super::sick_disks::within;
-use super::{RETRY_PAUSE, STEP_TIMEOUT, on_cluster};
+use super::{RETRY_PAUSE, STEP_TIMEOUT, Trio, on_cluster};
 use crate::batches::of_size;
 use runtime::time::{Instant, sleep, timeout};
 use std::path::Path;
@@ -12,8 +13,7 @@ const SETTINGS: &str = "log.dirs=/data/a,/data/b\nmillrace.tuning=latency\n\
     millrace.checkpoint.interval.ms=100";
 const PARTITION: (&str, i32) = ("t", 0);
 
-/// Node 1 has lost its replica's drive and node 2 is down, so only node 0 is in sync. It must
-/// reject every batch, because `min.insync.replicas` is 2.
+/// Node 0 restarts after node 1 has lost its replica's drive, and while node 2 is down.
 fn restart_beside_an_offline_replica(seed: u64, downtime: Duration) {
     on_cluster(seed, SETTINGS, async move |trio| {
         let image = || trio.context(0).metrics.image().unwrap();
@@ -37,15 +37,42 @@ fn restart_beside_an_offline_replica(seed: u64, downtime: Duration) {
         sleep(downtime).await;
         trio.start(0);
 
-        let began = Instant::now();
-        while began.elapsed() < Duration::from_secs(8) {
-            let offer = trio.offer(0, PARTITION, of_size(256));
-            let offset = timeout(Duration::from_secs(2), offer).await.ok().flatten();
-            assert_eq!(offset, None, "seed {seed}: acknowledged with one replica in sync");
-            sleep(RETRY_PAUSE).await;
-        }
-        assert_eq!(placement().leader, Some(image().node));
+        assert_only_node_0_is_in_sync(&trio, seed).await;
     });
+}
+
+/// Node 0 keeps running without a majority, until node 1 returns without its replica's drive.
+fn return_without_a_drive(seed: u64, downtime: Duration) {
+    on_cluster(seed, SETTINGS, async move |trio| {
+        trio.write(PARTITION).await;
+        sleep(Duration::from_secs(3)).await;
+
+        let drive = trio.drives_with(1, PARTITION)[0];
+        for node in [&trio.nodes[1], &trio.nodes[2]] {
+            node.kill();
+            node.ended().await;
+        }
+        trio.nodes[1].with_disk(|disk| disk.delete(Path::new(drive))).unwrap();
+        sleep(downtime).await;
+        trio.start(1);
+
+        assert_only_node_0_is_in_sync(&trio, seed).await;
+    });
+}
+
+/// Node 0 must lead and reject every batch, because `min.insync.replicas` is 2.
+async fn assert_only_node_0_is_in_sync(trio: &Trio, seed: u64) {
+    let began = Instant::now();
+    while began.elapsed() < Duration::from_secs(8) {
+        let offer = trio.offer(0, PARTITION, of_size(256));
+        let offset = timeout(Duration::from_secs(2), offer).await.ok().flatten();
+        assert_eq!(offset, None, "seed {seed}: acknowledged with one replica in sync");
+        sleep(RETRY_PAUSE).await;
+    }
+
+    let image = trio.context(0).metrics.image().unwrap();
+    let placement = image.placement(image.topic(PARTITION.0).unwrap(), PARTITION.1).unwrap();
+    assert_eq!(placement.leader, Some(image.node));
 }
 
 #[test]
@@ -53,5 +80,12 @@ fn a_restarted_leader_does_not_count_an_offline_replica_as_in_sync() {
     // Announcements are a second apart, so each run restarts at another time between two.
     for seed in 1..=8 {
         restart_beside_an_offline_replica(seed, Duration::from_millis(125 * seed));
+    }
+}
+
+#[test]
+fn a_new_leader_does_not_count_a_replica_that_has_just_returned_without_its_drive() {
+    for seed in 1..=4 {
+        return_without_a_drive(seed, Duration::from_millis(1_000 + 130 * seed));
     }
 }
