@@ -124,10 +124,12 @@ impl Compactor {
         let mut has_progressed = false;
         for pass in passes {
             let partition = pass.log.partition();
-            let cleaned_offset = partition.log_summary().cleaned_offset;
+            let before = partition.log_summary();
             match self.compact(&pass).await {
                 Ok(compacted) => {
-                    has_progressed |= compacted.cleaned_offset > cleaned_offset;
+                    let after = partition.log_summary();
+                    has_progressed |= after.cleaned_offset > before.cleaned_offset
+                        || after.compacted_end > before.compacted_end;
                     unfinished.extend(compacted.is_partial.then_some(partition.id));
                 }
                 Err(error) => self.handle_failure(partition, &error),

@@ -80,7 +80,8 @@ fn a_deleted_key_does_not_return_after_a_corrupt_segment_is_restored() {
 
         let log = open(&dir, state);
         log.compact(NOW, CompactionBounds::NONE, MAP_BYTES).await.unwrap();
-        assert!(log.cleaned_offset() > 80);
+        assert!(log.compacted_end() > 80);
+        assert_eq!(log.cleaned_offset(), 0, "the tombstone has not taken effect");
         assert_eq!(log.dirty(NOW).await.unwrap().bytes, 0);
         let state = checkpoint(&log).await;
         drop(log);

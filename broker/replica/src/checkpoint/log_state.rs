@@ -27,6 +27,8 @@ pub(crate) fn log_checkpoint(
     extra.drives = partition.stored_drives();
     if format >= FormatVersion::V15 {
         extra.unerased_end = partition.state().unerased_end();
+        let compacted_end = partition.log.compacted_end();
+        extra.compacted_end = (compacted_end > state.cleaned_offset).then_some(compacted_end);
     }
     let mut extra = extra.encode();
     if let Some(spill) = partition.files.spill() {

@@ -5,11 +5,12 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use context::{checkpoint_path, stream_dir};
 use local_store::checkpoint::{Checkpoint, LogCheckpoint};
-use local_store::log::{ActiveState, LogState};
+use local_store::log::{ActiveState, CompactionBounds, LogState};
 use metadata::{FormatVersion, MetadataRecord, PartitionId, PartitionRecord, RaftGroupId, TopicId};
+use record::BatchBuilder;
 use runtime::fs;
 
-use crate::checkpoint::log_state::within_segments;
+use crate::checkpoint::log_state::{log_checkpoint, within_segments};
 use crate::fixture::{Bench, TOPIC, on_a_shard};
 use crate::format::checkpoint::{log_name, parse_log_name};
 use crate::startup::recovered_logs::{RecoveredLog, newest_logs};
@@ -77,6 +78,39 @@ fn a_checkpoint_has_no_log_that_starts_after_its_end() {
     assert_eq!(within_segments(deleted).log_start_offset, 0);
     let whole = LogState { end_offset: 70, ..deleted };
     assert_eq!(within_segments(whole), whole);
+}
+
+#[test]
+fn compaction_after_a_corrupt_segment_is_still_known_after_a_restart() {
+    on_a_shard(|bench| async move {
+        let (shard, id) = (&bench.shard, PartitionId { topic: TOPIC, index: 0 });
+        let partition = shard.partitions.get(id).unwrap();
+        for offset in 0..3 {
+            let mut batch = BatchBuilder::new().base_offset(offset).leader_epoch(1);
+            batch.push(1_000, Some(b"k"), Some(b"v"), &[]).unwrap();
+            let batch = Bytes::copy_from_slice(batch.finish().unwrap());
+            partition.log.append(&[batch], &[]).await.unwrap();
+            partition.log.roll_active(1_000).await.unwrap();
+        }
+        partition.log.sync().await.unwrap();
+        partition.log.mark_checkpointed(&partition.log.synced_state());
+
+        let first = partition.log.dir().join(format!("{:020}.log", 0));
+        let file = fs::File::open(&first, &fs::OpenOptions::READ_WRITE_CREATE).await.unwrap();
+        file.write_all_at(40, Bytes::from_static(&[0xff; 8])).await.unwrap();
+        let compacted = partition.log.compact(1_000, CompactionBounds::NONE, 1 << 20).await;
+        assert!(compacted.unwrap().segments_before > 0);
+        assert_eq!(partition.compacted_or_purged_offset(), 0, "the first segment was skipped");
+
+        partition.log.sync().await.unwrap();
+        let entry = log_checkpoint(&partition, partition.log.synced_state(), FormatVersion::V15);
+        let recovered = newest_of([(log_name(id), entry)]).remove(&id);
+        let image = shard.images.current();
+        let (topic, placement) = (image.topic_by_id(TOPIC).unwrap(), image.placement_by_id(id));
+        let reopened = shard.logs.open_from(topic, &placement.unwrap(), false, recovered);
+        assert_eq!(reopened.log_summary().cleaned_offset, 0, "the keys are mapped again");
+        assert_eq!(reopened.compacted_end(), 3);
+    });
 }
 
 #[test]

@@ -16,6 +16,7 @@ const ADDED_BY_TAG: u16 = 7;
 const PURGE_TAG: u16 = 20;
 const LOST_RANGES_TAG: u16 = 25;
 const UNERASED_END_TAG: u16 = 30;
+const COMPACTED_END_TAG: u16 = 31;
 
 /// The state of a partition as of the end of its segments.
 #[derive(Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -45,6 +46,10 @@ pub(crate) struct PartitionExtra {
     /// The field [`UNERASED_END_TAG`], from format version 15 on.
     #[serde(skip)]
     pub unerased_end: Option<i64>,
+    /// The field [`COMPACTED_END_TAG`], from format version 15 on; omitted while it equals the
+    /// cleaned offset of the log's state.
+    #[serde(skip)]
+    pub compacted_end: Option<i64>,
 }
 
 impl PartitionExtra {
@@ -63,6 +68,7 @@ impl PartitionExtra {
             purge: state.purge().stored(),
             lost_ranges: state.lost_ranges().stored(0..end),
             unerased_end: None,
+            compacted_end: None,
         }
     }
 
@@ -86,6 +92,9 @@ impl PartitionExtra {
         if let Some(end) = &self.unerased_end {
             extensions = extensions.with(UNERASED_END_TAG, end);
         }
+        if let Some(end) = &self.compacted_end {
+            extensions = extensions.with(COMPACTED_END_TAG, end);
+        }
         extensions.encode_after(self)
     }
 
@@ -97,6 +106,7 @@ impl PartitionExtra {
         extra.purge = extensions.take(PURGE_TAG)?;
         extra.lost_ranges = extensions.take(LOST_RANGES_TAG)?.unwrap_or_default();
         extra.unerased_end = extensions.take(UNERASED_END_TAG)?;
+        extra.compacted_end = extensions.take(COMPACTED_END_TAG)?;
         extra.sections = extensions;
         Ok(extra)
     }
@@ -190,6 +200,13 @@ mod tests {
         let blob = [GOLDEN, &[30, 2, 0xd8, 4]].concat();
         let extra = PartitionExtra::decode(&blob).unwrap();
         assert_eq!((extra.unerased_end, extra.encode()), (Some(300), blob));
+    }
+
+    #[test]
+    fn the_end_of_the_compacted_records_is_field_31() {
+        let blob = [GOLDEN, &[31, 2, 0xd8, 4]].concat();
+        let extra = PartitionExtra::decode(&blob).unwrap();
+        assert_eq!((extra.compacted_end, extra.encode()), (Some(300), blob));
     }
 
     #[test]

@@ -173,6 +173,9 @@ impl LogOpener {
         let config = self.log_config(&topic.config, placement.replicas.len() > 1);
         let segments = offline.as_ref().map_or(log_state, OfflineCheckpoint::segments);
         let log = Log::open(&self.log_store, dir, topic.id.0, config, segments);
+        if let Some(end) = extra.compacted_end {
+            log.restore_compacted_end(end);
+        }
         let purge = Purge::restore(extra.purge, LogSummary::of(&log).compacted_offset());
         let stored = StoredLog { purge, ..stored };
         let mut state =

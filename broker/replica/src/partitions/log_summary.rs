@@ -15,8 +15,10 @@ pub struct LogSummary {
     pub synced_end: i64,
     /// The end offset in the last durable checkpoint.
     pub checkpointed_end: i64,
-    /// The offset below which the cleaner has worked.
+    /// See [`Log::cleaned_offset`].
     pub cleaned_offset: i64,
+    /// See [`Log::compacted_end`].
+    pub compacted_end: i64,
     /// See [`Log::rewrites`].
     pub rewrites: u64,
     /// The bytes of all batches, including those before the start offset.
@@ -43,6 +45,7 @@ impl LogSummary {
             synced_end: log.synced_state().end_offset,
             checkpointed_end: log.checkpointed_end(),
             cleaned_offset: log.cleaned_offset(),
+            compacted_end: log.compacted_end(),
             rewrites: log.rewrites(),
             bytes: log.bytes(),
             segment_bytes: config.segment_bytes,

@@ -89,9 +89,7 @@ fn require_purge(
 
     let state = partition.state();
     let start = state.earliest_offset();
-    // The offsets show compaction under an earlier `cleanup.policy`.
-    let cleaned_end = partition.log_summary().cleaned_offset.max(state.purge().offset());
-    let is_compacted = state.config().cleanup_policy.compact || cleaned_end > start;
+    let is_compacted = state.config().cleanup_policy.compact || partition.compacted_end() > start;
     let found = schedule.backup(id, state.leader_epoch(), |it| {
         let finished = it.grace.purges.require(age_max, start, is_compacted, now);
         (finished, it.grace.purges.obstacle.clone())

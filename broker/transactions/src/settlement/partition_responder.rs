@@ -99,7 +99,10 @@ impl PartitionResponder {
             }
         }
         // Compaction removes markers, and the records that they ended.
-        let floor = view.offsets.start.max(view.partition.log_summary().compacted_offset());
+        let log = view.partition.log_summary();
+        let compacted_end =
+            if log.compacted_end > log.start_offset { log.compacted_end } else { 0 };
+        let floor = view.offsets.start.max(compacted_end);
         let is_active =
             |it: &Search| !it.tracer.is_done() && it.offset > floor && it.bytes < SEARCH_BYTES_MAX;
         let mut window = WINDOW_MIN;

@@ -155,7 +155,9 @@ impl Log {
         map_bytes_max: usize,
     ) -> Result<Compacted, LogError> {
         let segments = self.inner.borrow().compactible(bounds.stable_offset, now_ms);
-        let (segments, is_corrupt) = self.inner.borrow().after_corruption(segments);
+        let segments = self.inner.borrow().after_corruption(segments);
+        let is_corrupt = self.inner.borrow().skips_records();
+        let dirty_start = self.inner.borrow().dirty_start();
         let Some(last) = segments.last() else {
             self.inner.borrow_mut().next_tombstone = None;
             return Ok(Compacted::default());
@@ -163,9 +165,6 @@ impl Log {
         let end_offset = self.inner.borrow().segments.end_of(last.base_offset);
         let (aborted, producers) = self.scan_transactions(&segments, end_offset, now_ms).await?;
         let aborted_batches = Arc::new(AbortedBatches::new(&aborted));
-        // Segments that earlier passes have skipped may have records that those passes did not remove.
-        let dirty_start =
-            if is_corrupt { self.cleaned_offset() } else { self.state().cleaned_offset };
         let (dir, dirty) = (&self.dir, dirty_start..end_offset);
         let map =
             KeyCollector::build_offset_map(dir, &segments, dirty, &aborted_batches, map_bytes_max)
@@ -191,12 +190,11 @@ impl Log {
             }
         };
         // Another pass would not remove a tombstone after a corrupt segment.
-        self.inner.borrow_mut().next_tombstone = next_tombstone.filter(|_| !is_corrupt);
-        if is_corrupt {
-            self.inner.borrow_mut().cleaned_after_corruption = cleaned_offset;
-        } else {
-            self.inner.borrow_mut().cleaned_after_corruption = 0;
-            self.inner.borrow_mut().segments.set_cleaned_offset(cleaned_offset);
+        let mut inner = self.inner.borrow_mut();
+        inner.next_tombstone = next_tombstone.filter(|_| !is_corrupt);
+        inner.compacted_end = inner.compacted_end.max(cleaned_offset);
+        if !is_corrupt {
+            inner.segments.set_cleaned_offset(cleaned_offset);
         }
         Ok(Compacted {
             cleaned_offset,
@@ -362,16 +360,16 @@ impl Inner {
     /// The dirty portion, based on each segment's largest timestamp, and the oldest dirty segment.
     fn dirty_segments(&self, now_ms: i64) -> (Dirty, Option<ClosedSegment>) {
         let closed_bytes = self.segments.state().closed_bytes;
-        let cleaned_offset = self.cleaned_offset();
+        let dirty_start = self.dirty_start();
         let mut found = Dirty { total: closed_bytes, ..Dirty::default() };
         let mut oldest = None;
         // A partly compacted segment counts as entirely dirty.
-        let dirty = self.segments.closed_and_ends().filter(|(_, end)| *end > cleaned_offset);
+        let dirty = self.segments.closed_and_ends().filter(|(_, end)| *end > dirty_start);
         for (segment, end) in dirty.take_while(|(segment, _)| self.is_old_enough(segment, now_ms)) {
             let age = now_ms.saturating_sub(segment.largest_ms(now_ms));
             found.overdue |= age > self.config.max_compaction_lag_ms;
             found.bytes += segment.bytes;
-            found.offsets += end.abs_diff(segment.base_offset.max(cleaned_offset));
+            found.offsets += end.abs_diff(segment.base_offset.max(dirty_start));
             oldest.get_or_insert(*segment);
         }
         (found, oldest)

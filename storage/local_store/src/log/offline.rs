@@ -49,7 +49,8 @@ impl Log {
             let mut inner = self.inner.borrow_mut();
             let new = Inner::new(inner.config.clone(), inner.segments.reopened_at(inner.synced));
             let protected = std::mem::take(&mut inner.protected);
-            *inner = Inner { surplus: inner.surplus.take(), protected, ..new };
+            let compacted_end = inner.compacted_end.max(new.compacted_end);
+            *inner = Inner { surplus: inner.surplus.take(), protected, compacted_end, ..new };
         }
         self.delete_before(start);
     }

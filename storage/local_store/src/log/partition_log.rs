@@ -55,9 +55,8 @@ pub(super) struct Inner {
     pub is_tidied: bool,
     /// The compacted tombstone that expires first. Until a pass has looked, an expired one is assumed.
     pub next_tombstone: Option<Tombstone>,
-    /// How far the segments after a corrupt one are compacted among themselves. It is not stored,
-    /// because their keys must be mapped again if an operator restores the corrupt segment.
-    pub cleaned_after_corruption: i64,
+    /// See [`Log::compacted_end`]. It never decreases, and is at least the state's cleaned offset.
+    pub compacted_end: i64,
 }
 
 impl Inner {
@@ -79,13 +78,8 @@ impl Inner {
             is_tidied: false,
             next_tombstone: (state.cleaned_offset > 0)
                 .then_some(Tombstone { horizon_ms: 0, offset: 0 }),
-            cleaned_after_corruption: 0,
+            compacted_end: state.cleaned_offset,
         }
-    }
-
-    /// See [`Log::cleaned_offset`].
-    pub fn cleaned_offset(&self) -> i64 {
-        self.segments.state().cleaned_offset.max(self.cleaned_after_corruption)
     }
 }
 
@@ -166,9 +160,21 @@ impl Log {
         self.state().end_offset
     }
 
-    /// The offset below which this log has been compacted.
+    /// See [`LogState::cleaned_offset`].
     pub fn cleaned_offset(&self) -> i64 {
-        self.inner.borrow().cleaned_offset()
+        self.state().cleaned_offset
+    }
+
+    /// The offset below which compaction may have removed records. It exceeds the cleaned offset
+    /// once a pass has skipped a corrupt segment, or a repair has replaced segments.
+    pub fn compacted_end(&self) -> i64 {
+        self.inner.borrow().compacted_end
+    }
+
+    /// Restores [`Log::compacted_end`], which the log's owner stores beside the state.
+    pub fn restore_compacted_end(&self, end: i64) {
+        let mut inner = self.inner.borrow_mut();
+        inner.compacted_end = inner.compacted_end.max(end);
     }
 
     /// Bytes of all batches on disk, including those before the log start offset.

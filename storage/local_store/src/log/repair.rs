@@ -79,7 +79,6 @@ impl Log {
         segments.push(corrupted);
         // The other replica may have compacted less.
         inner.segments.set_cleaned_offset(0);
-        inner.cleaned_after_corruption = 0;
         Ok(Some(Repair { log: self, segments, _maintenance }))
     }
 }

@@ -13,7 +13,7 @@ pub struct LogState {
     /// Bytes of all closed segments.
     pub closed_bytes: u64,
     pub active: ActiveState,
-    /// Records before this offset have been compacted.
+    /// The keys before this offset have been applied to all earlier records.
     pub cleaned_offset: i64,
     /// Newest leader epoch in the log, -1 if none.
     pub latest_epoch: i32,

@@ -90,20 +90,25 @@ impl Log {
 }
 
 impl Inner {
-    /// Returns the segments after the last corrupt one, and whether any records at or above the log
-    /// start offset are skipped.
-    pub(super) fn after_corruption(
-        &self,
-        segments: Vec<ClosedSegment>,
-    ) -> (Vec<ClosedSegment>, bool) {
-        match self.corruption.uncleanable(&self.segments) {
-            None => (segments, false),
-            Some(base) => {
-                let later = segments.into_iter().filter(|segment| segment.base_offset > base);
-                let start = self.segments.state().log_start_offset;
-                (later.collect(), self.segments.end_of(base) > start)
-            }
+    /// Returns the segments after the last corrupt one.
+    pub(super) fn after_corruption(&self, mut segments: Vec<ClosedSegment>) -> Vec<ClosedSegment> {
+        if let Some(base) = self.corruption.uncleanable(&self.segments) {
+            segments.retain(|segment| segment.base_offset > base);
         }
+        segments
+    }
+
+    /// Whether compaction skips any records at or above the log start offset.
+    pub(super) fn skips_records(&self) -> bool {
+        let start = self.segments.state().log_start_offset;
+        let corrupt = self.corruption.uncleanable(&self.segments);
+        corrupt.is_some_and(|base| self.segments.end_of(base) > start)
+    }
+
+    /// The offset from which the next pass maps keys. A pass that skips records does not apply its
+    /// keys to them, so its progress counts only for as long as they are skipped.
+    pub(super) fn dirty_start(&self) -> i64 {
+        if self.skips_records() { self.compacted_end } else { self.segments.state().cleaned_offset }
     }
 
     /// Marks the closed segment named by `error` as corrupt. Returns false if the error names no
