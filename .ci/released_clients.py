@@ -51,8 +51,10 @@ def build_libraries(crate: str) -> list[str]:
     messages = map(json.loads, output(*build, "--message-format=json-render-diagnostics").splitlines())
     artifacts = [message for message in messages if message["reason"] == "compiler-artifact"]
     libraries = {it["target"]["name"]: file for it in artifacts for file in it["filenames"] if file.endswith(".rlib")}
-    [tests] = [Path(it["executable"]) for it in artifacts if it["executable"] and it["profile"]["test"]]
-    return [f"-Ldependency={tests.parent}", *(f"--extern={name}={file}" for name, file in libraries.items())]
+    # Cargo gives each crate a folder of its own, procedural macros too.
+    folders = {Path(file).parent for it in artifacts for file in it["filenames"]}
+    search_paths = [f"-Ldependency={folder}" for folder in sorted(folders)]
+    return [*search_paths, *(f"--extern={name}={file}" for name, file in libraries.items())]
 
 
 def compile_tests(crate: str, commit: str, options: list[str], work: Path) -> Path:
