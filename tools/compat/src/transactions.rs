@@ -76,8 +76,7 @@ impl Transactions {
     pub fn commit_fenced(mut self) -> Result<()> {
         ensure!(self.end("commit").is_err(), "a fenced producer committed");
         let errors = self.process.errors();
-        // sarama has no text for PRODUCER_FENCED and prints its code.
-        let signs = ["fenced", "epoch", "error code = 90"];
+        let signs = ["fenced", "epoch", "fences the current one"];
         let is_explained = signs.iter().any(|sign| errors.to_lowercase().contains(sign));
         ensure!(is_explained, "the producer was not fenced: {}", last_line(&errors));
         Ok(())
