@@ -8,6 +8,7 @@
 
 use std::{
     future::{Future, poll_fn},
+    io::ErrorKind,
     pin::pin,
     rc::Rc,
     task::{Context, Poll, ready},
@@ -188,6 +189,8 @@ where
         let result = self.share_memory(frame);
         match &result {
             Ok(()) => shard.counters.shared_memory_accepted.add(1),
+            // The client has gone, so it does not stay on the socket either.
+            Err(SharingError::Io(error)) if error.kind() == ErrorKind::BrokenPipe => {}
             Err(reason) if admission.note_declined_offer() => {
                 shard.counters.shared_memory_declined.add(1);
                 if shard.may_log() {

@@ -1,6 +1,6 @@
 //! The client on shared memory, and clients that misuse it.
 
-use std::io::Read;
+use std::io::{Read, Write};
 use std::net::Shutdown;
 use std::os::fd::AsFd;
 use std::os::unix::net::{UnixListener, UnixStream};
@@ -294,6 +294,17 @@ fn a_response_can_be_read_after_the_node_has_closed_the_connection() {
     host.await_no_connections();
     channel.read(socket.as_fd(), &mut response).unwrap();
     assert_eq!(response[..4], (response.len() as u32 - 4).to_be_bytes());
+}
+
+#[test]
+fn the_offer_of_a_client_that_has_gone_does_not_count_as_declined() {
+    let (host, _node) = Host::start("");
+    let mut socket = UnixStream::connect(&host.site.socket).unwrap();
+    socket.shutdown(Shutdown::Read).unwrap();
+    Offer::send(socket.as_fd(), Traffic::Both).unwrap();
+
+    eventually("the node closes the connection", || socket.write(&[]).err());
+    assert_eq!(host.offers(), [0.0, 0.0]);
 }
 
 #[test]
