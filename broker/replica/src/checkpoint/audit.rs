@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 
 use context::checkpoint_path;
 use local_store::checkpoint::Checkpoint;
-use metadata::{Image, PartitionId, TopicId, encode_records};
+use metadata::{FormatVersion, Image, PartitionId, TopicId, encode_records};
 
 use crate::checkpoint::checkpointer::Checkpointer;
 use crate::checkpoint::log_state::log_checkpoint;
@@ -17,7 +17,11 @@ const PARTITIONS_MAX: usize = 2_000;
 
 /// Panics if the checkpoint differs from `image`, or from a partition whose mark is clear. The
 /// caller holds the maintenance lock.
-pub(crate) async fn audit_checkpoint(checkpointer: &Checkpointer, image: Option<&Image>) {
+pub(crate) async fn audit_checkpoint(
+    checkpointer: &Checkpointer,
+    format: FormatVersion,
+    image: Option<&Image>,
+) {
     if checkpointer.partitions.count() > PARTITIONS_MAX {
         return;
     }
@@ -34,7 +38,7 @@ pub(crate) async fn audit_checkpoint(checkpointer: &Checkpointer, image: Option<
         let expected = partition.is_checkpointed().then(|| {
             let state = partition.flush_log().state_if_synced();
             let state = state.unwrap_or_else(|| panic!("{name} needs a sync"));
-            log_checkpoint(partition, state, checkpointer.images.current().format_version())
+            log_checkpoint(partition, state, format)
         });
         assert_eq!(found, expected, "the checkpoint missed a change of {name}");
     }

@@ -23,7 +23,7 @@ use local_store::checkpoint::{
 };
 use local_store::log::{Leave, LogError, LogStore};
 use local_store::wal::Wal;
-use metadata::{METADATA_GROUP, METADATA_SHARD, PartitionId};
+use metadata::{FormatVersion, METADATA_GROUP, METADATA_SHARD, PartitionId};
 use raft_group::{GroupError, RaftIndex};
 use runtime::Mutant;
 use runtime::fs::IoClass;
@@ -113,6 +113,8 @@ pub(crate) struct CheckpointState {
     checkpoint_pruned: Cell<bool>,
     /// Absent while a checkpoint is written, and after one that did not complete.
     pub writer: Cell<Option<Box<CheckpointWriter>>>,
+    /// The format version of the last checkpoint since the start.
+    pub format: Cell<Option<FormatVersion>>,
     /// The last checkpoint of a shutdown has closed every log as Kafka does.
     logs_closed: Cell<bool>,
 }
@@ -125,6 +127,7 @@ impl Default for CheckpointState {
             settled: Cell::new(false),
             checkpoint_pruned: Cell::new(false),
             writer: Cell::new(None),
+            format: Cell::new(None),
             logs_closed: Cell::new(false),
         }
     }
@@ -281,9 +284,10 @@ impl Checkpointer {
             self.state.checkpoint_pruned.set(settled);
             self.shard.metrics.checkpoints.add(1);
             let image = update.metadata.take().map(|metadata| metadata.image);
+            let format = update.format;
             update.finish();
             if cfg!(any(simulation, test)) && settled {
-                audit_checkpoint(self, image.as_deref()).await;
+                audit_checkpoint(self, format, image.as_deref()).await;
             }
             self.spills.delete_retired(retired).await;
             self.raft.finish_truncation(&raft).await;

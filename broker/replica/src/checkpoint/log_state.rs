@@ -23,16 +23,23 @@ pub(crate) fn log_checkpoint(
     format: FormatVersion,
 ) -> LogCheckpoint {
     let state = within_segments(state);
+    // The `state` of an offline replica is that of its spill log.
+    let spill = partition.files.spill();
+    let segments = match spill {
+        Some(_) => within_segments(partition.log.synced_state()),
+        None => state,
+    };
+
     let mut extra = PartitionExtra::of(&partition.state.borrow(), state.end_offset);
     extra.drives = partition.stored_drives();
     if format >= FormatVersion::V15 {
         extra.unerased_end = partition.state().unerased_end();
         let compacted_end = partition.log.compacted_end();
-        extra.compacted_end = (compacted_end > state.cleaned_offset).then_some(compacted_end);
+        extra.compacted_end = (compacted_end > segments.cleaned_offset).then_some(compacted_end);
     }
+
     let mut extra = extra.encode();
-    if let Some(spill) = partition.files.spill() {
-        let segments = within_segments(partition.log.synced_state());
+    if let Some(spill) = spill {
         let start = partition.state.borrow().log_start_offset().min(state.end_offset);
         extra = OfflineCheckpoint::new(spill.id, segments, start, extra).encode();
     }

@@ -62,8 +62,7 @@ impl Checkpointer {
                 if partition.is_owned.get() {
                     partition.mark.take();
                 }
-                let entry =
-                    log_checkpoint(&partition, state, self.images.current().format_version());
+                let entry = log_checkpoint(&partition, state, update.format);
                 update.put(log_name(partition.id), entry).await?;
                 recorded.push((partition, state));
             }

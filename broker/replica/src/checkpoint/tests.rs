@@ -1,19 +1,23 @@
 //! What checkpoints write and visit.
 
 use std::collections::BTreeMap;
+use std::rc::Rc;
 
 use bytes::Bytes;
 use context::{checkpoint_path, stream_dir};
 use local_store::checkpoint::{Checkpoint, LogCheckpoint};
 use local_store::log::{ActiveState, CompactionBounds, LogState};
 use metadata::{FormatVersion, MetadataRecord, PartitionId, PartitionRecord, RaftGroupId, TopicId};
-use record::BatchBuilder;
 use runtime::fs;
 
 use crate::checkpoint::log_state::{log_checkpoint, within_segments};
 use crate::fixture::{Bench, TOPIC, on_a_shard};
 use crate::format::checkpoint::{log_name, parse_log_name};
+use crate::format::partition_extra::PartitionExtra;
+use crate::partitions::partition::Partition;
 use crate::startup::recovered_logs::{RecoveredLog, newest_logs};
+
+const ID: PartitionId = PartitionId { topic: TOPIC, index: 0 };
 
 /// The newest logs, if each entry is in a stream of its own.
 fn newest_of(
@@ -80,36 +84,74 @@ fn a_checkpoint_has_no_log_that_starts_after_its_end() {
     assert_eq!(within_segments(whole), whole);
 }
 
+/// Writes three segments, and compacts them after the first has become corrupt.
+async fn compact_after_a_corrupt_segment(bench: &Bench) -> Rc<Partition> {
+    let partition = bench.shard.partitions.get(ID).unwrap();
+    for _ in 0..3 {
+        bench.write(ID.index, 1_000).await;
+        checkpoint(bench).await;
+        partition.log.roll_active(1_000).await.unwrap();
+    }
+    checkpoint(bench).await;
+
+    let first = partition.log.dir().join(format!("{:020}.log", 0));
+    let file = fs::File::open(&first, &fs::OpenOptions::READ_WRITE_CREATE).await.unwrap();
+    file.write_all_at(40, Bytes::from_static(&[0xff; 8])).await.unwrap();
+    let compacted = partition.log.compact(1_000, CompactionBounds::NONE, 1 << 20).await;
+    assert!(compacted.unwrap().segments_before > 0);
+    assert_eq!(partition.log.cleaned_offset(), 0, "the first segment was skipped");
+
+    partition.log.sync().await.unwrap();
+    partition
+}
+
+fn reopen(bench: &Bench, entry: LogCheckpoint) -> Rc<Partition> {
+    let recovered = newest_of([(log_name(ID), entry)]).remove(&ID);
+    let image = bench.shard.images.current();
+    let (topic, placement) = (image.topic_by_id(TOPIC).unwrap(), image.placement_by_id(ID));
+    bench.shard.logs.open_from(topic, &placement.unwrap(), false, recovered)
+}
+
 #[test]
 fn compaction_after_a_corrupt_segment_is_still_known_after_a_restart() {
     on_a_shard(|bench| async move {
-        let (shard, id) = (&bench.shard, PartitionId { topic: TOPIC, index: 0 });
-        let partition = shard.partitions.get(id).unwrap();
-        for offset in 0..3 {
-            let mut batch = BatchBuilder::new().base_offset(offset).leader_epoch(1);
-            batch.push(1_000, Some(b"k"), Some(b"v"), &[]).unwrap();
-            let batch = Bytes::copy_from_slice(batch.finish().unwrap());
-            partition.log.append(&[batch], &[]).await.unwrap();
-            partition.log.roll_active(1_000).await.unwrap();
-        }
-        partition.log.sync().await.unwrap();
-        partition.log.mark_checkpointed(&partition.log.synced_state());
-
-        let first = partition.log.dir().join(format!("{:020}.log", 0));
-        let file = fs::File::open(&first, &fs::OpenOptions::READ_WRITE_CREATE).await.unwrap();
-        file.write_all_at(40, Bytes::from_static(&[0xff; 8])).await.unwrap();
-        let compacted = partition.log.compact(1_000, CompactionBounds::NONE, 1 << 20).await;
-        assert!(compacted.unwrap().segments_before > 0);
-        assert_eq!(partition.compacted_or_purged_offset(), 0, "the first segment was skipped");
-
-        partition.log.sync().await.unwrap();
+        let partition = compact_after_a_corrupt_segment(&bench).await;
         let entry = log_checkpoint(&partition, partition.log.synced_state(), FormatVersion::V15);
-        let recovered = newest_of([(log_name(id), entry)]).remove(&id);
-        let image = shard.images.current();
-        let (topic, placement) = (image.topic_by_id(TOPIC).unwrap(), image.placement_by_id(id));
-        let reopened = shard.logs.open_from(topic, &placement.unwrap(), false, recovered);
-        assert_eq!(reopened.log_summary().cleaned_offset, 0, "the keys are mapped again");
-        assert_eq!(reopened.compacted_end(), 3);
+
+        let reopened = reopen(&bench, entry).log_summary();
+        assert_eq!(reopened.cleaned_offset, 0, "the keys are mapped again");
+        assert_eq!(reopened.compacted_end, 3);
+    });
+}
+
+#[test]
+fn an_offline_replica_still_knows_of_its_compaction_after_a_restart() {
+    on_a_shard(|bench| async move {
+        let partition = compact_after_a_corrupt_segment(&bench).await;
+        let lock = bench.shard.maintenance.lock().await;
+        assert!(bench.shard.spills.begin(&lock, &partition));
+        let spilled = partition.flush_log().synced_state();
+        let entry = log_checkpoint(&partition, spilled, FormatVersion::V15);
+
+        assert_eq!(reopen(&bench, entry).log_summary().compacted_end, 3);
+    });
+}
+
+#[test]
+fn an_idle_partition_gets_the_fields_of_a_format_version_once_it_is_finalized() {
+    on_a_shard(|bench| async move {
+        bench.change(&[MetadataRecord::FinalizeFormat { version: FormatVersion::V14 }]).await;
+        bench.shard.checkpointer.drop_carried();
+        let partition = compact_after_a_corrupt_segment(&bench).await;
+        let stored_end = async || {
+            let stored = checkpoint(&bench).await;
+            PartitionExtra::decode(&stored.logs[&log_name(ID)].blob).unwrap().compacted_end
+        };
+        assert_eq!(stored_end().await, None);
+        assert!(!partition.mark.is_set());
+
+        bench.change(&[MetadataRecord::FinalizeFormat { version: FormatVersion::V15 }]).await;
+        assert_eq!(stored_end().await, Some(3));
     });
 }
 

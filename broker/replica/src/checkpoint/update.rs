@@ -3,8 +3,8 @@
 //! Lives on: every shard, under the maintenance lock. A checkpoint normally visits the partitions
 //! whose change marks are set (`local_store::checkpoint::Tracked`) and appends to the journal. A
 //! *sweep* visits all partitions and removes every other log; it still writes only what differs.
-//! The first checkpoint after a start or a failure is a sweep, and so is one that rewrites the
-//! journal.
+//! The first checkpoint after a start, a failure or a change of the format version is a sweep, and
+//! so is one that rewrites the journal.
 //!
 //! The metadata image is the journal's history: one snapshot, then the entries of the metadata log.
 //! Before format version 5 is finalized there is no journal, and every checkpoint is written whole.
@@ -36,6 +36,8 @@ pub(crate) struct CheckpointUpdate<'a> {
     checkpointer: &'a Checkpointer,
     destination: Destination,
     is_sweep: bool,
+    /// The format version of all its entries.
+    pub format: FormatVersion,
     /// The partitions to visit, including those that this shard no longer owns.
     ids: BTreeSet<PartitionId>,
     /// The index of the metadata, and its snapshot unless the journal has it.
@@ -54,12 +56,13 @@ impl<'a> CheckpointUpdate<'a> {
             checkpointer,
             destination: Destination::Whole(BTreeMap::new()),
             is_sweep: true,
+            format: checkpointer.images.current().format_version(),
             ids: BTreeSet::new(),
             snapshot: None,
             metadata: None,
         };
         let has_metadata = checkpointer.shard.id == METADATA_SHARD;
-        if checkpointer.images.current().format_version() < FormatVersion::V5 {
+        if update.format < FormatVersion::V5 {
             let snapshot = has_metadata.then(|| checkpointer.events.wired().metadata_snapshot());
             update.snapshot = snapshot.map(|(index, records)| (index, Some(records)));
             return Ok(update);
@@ -79,7 +82,9 @@ impl<'a> CheckpointUpdate<'a> {
             writer.begin_rewrite();
         }
         update.snapshot = update.metadata.as_ref().map(|changes| (changes.index, None));
-        update.is_sweep = is_sweep || is_reopened || writer.is_rewriting();
+        // A new format version adds fields to the entries of unchanged partitions too.
+        let is_new_format = checkpointer.state.format.get() != Some(update.format);
+        update.is_sweep = is_sweep || is_reopened || is_new_format || writer.is_rewriting();
         update.destination = Destination::Journal(writer);
         Ok(update)
     }
@@ -182,6 +187,7 @@ impl<'a> CheckpointUpdate<'a> {
 
     /// Ends a checkpoint whose partitions all have correct marks again.
     pub fn finish(self) {
+        self.checkpointer.state.format.set(Some(self.format));
         if let Destination::Journal(writer) = self.destination {
             self.checkpointer.state.writer.set(Some(writer));
         }
