@@ -269,12 +269,12 @@ impl Compactor {
         };
         let absence_ms_max = (image.format_version() >= FormatVersion::V7)
             .then_some(self.shard.node.setup.replica_absence_ms_max);
-        let compacted = partition.log_summary().compacted_offset();
+        let cleaned = partition.log_summary().effective_cleaned_offset();
         partition.advance_purge(|purge| {
             if is_replicated && absence_ms_max.is_some() {
                 purge.start_storing();
             }
-            purge.raise(compacted, peers, now_ms, absence_ms_max)
+            purge.raise(cleaned, peers, now_ms, absence_ms_max)
         })
     }
 

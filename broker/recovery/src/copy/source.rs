@@ -141,7 +141,7 @@ impl CopySource {
         let ReadBatches { topic, index, .. } = ask;
         let gone = || CallFailure::new(UNAVAILABLE, "the partition does not exist here");
         let partition = self.partitions.get(PartitionId { topic, index }).ok_or_else(gone)?;
-        let compacted = partition.compacted_or_purged_offset();
+        let compacted = partition.cleaned_or_purged_offset();
         let mut response = self.read(ask).await?;
         partition.check_owned().map_err(|_| gone())?;
         let purged = partition.state().purge().offset();

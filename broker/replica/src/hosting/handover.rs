@@ -388,6 +388,15 @@ mod tests {
         shard.on(of, |there| async move { there.checkpointer.drop_carried() }).await;
     }
 
+    async fn assert_ends_on_second_shard(first: &Rc<ReplicaShard>) {
+        let group_on_arrival = |there: Rc<ReplicaShard>| async move {
+            there.handovers.wait_ended(ID).await;
+            there.partitions.get(ID).map(|partition| partition.state().group())
+        };
+        assert_eq!(first.on(SECOND_SHARD, group_on_arrival).await, Some(SECOND_GROUP));
+        assert!(first.partitions.get(ID).is_none());
+    }
+
     async fn assert_ends_on_first_shard(first: &Rc<ReplicaShard>) {
         first.handovers.wait_ended(ID).await;
         let has_partition = |there: Rc<ReplicaShard>| async move {
@@ -455,12 +464,7 @@ mod tests {
 
             complete_startup(&first, first.shard.id).await;
             complete_startup(&first, SECOND_SHARD).await;
-            let group_on_arrival = |there: Rc<ReplicaShard>| async move {
-                there.handovers.wait_ended(ID).await;
-                there.partitions.get(ID).map(|partition| partition.state().group())
-            };
-            assert_eq!(first.on(SECOND_SHARD, group_on_arrival).await, Some(SECOND_GROUP));
-            assert!(first.partitions.get(ID).is_none());
+            assert_ends_on_second_shard(&first).await;
         });
     }
 
@@ -489,12 +493,7 @@ mod tests {
                 first.on(to, host).await;
                 complete_startup(&first, to).await;
             }
-            let group_on_arrival = |there: Rc<ReplicaShard>| async move {
-                there.handovers.wait_ended(ID).await;
-                there.partitions.get(ID).map(|partition| partition.state().group())
-            };
-            assert_eq!(first.on(SECOND_SHARD, group_on_arrival).await, Some(SECOND_GROUP));
-            assert!(first.partitions.get(ID).is_none());
+            assert_ends_on_second_shard(&first).await;
         });
     }
 

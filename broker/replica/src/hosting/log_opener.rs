@@ -176,7 +176,7 @@ impl LogOpener {
         if let Some(end) = extra.compacted_end {
             log.restore_compacted_end(end);
         }
-        let purge = Purge::restore(extra.purge, LogSummary::of(&log).compacted_offset());
+        let purge = Purge::restore(extra.purge, LogSummary::of(&log).effective_cleaned_offset());
         let stored = StoredLog { purge, ..stored };
         let mut state =
             PartitionState::new(placement.id, placement.group, topic.config.clone(), stored);

@@ -56,8 +56,17 @@ impl LogSummary {
         }
     }
 
-    /// The offset below which the log is compacted; 0 if compaction has changed none of its records.
-    pub fn compacted_offset(&self) -> i64 {
-        if self.cleaned_offset > self.start_offset { self.cleaned_offset } else { 0 }
+    /// The cleaned offset, or 0 if the log has no record below it.
+    pub fn effective_cleaned_offset(&self) -> i64 {
+        self.zero_unless_within(self.cleaned_offset)
+    }
+
+    /// The end of the compacted records, or 0 if the log has none of them.
+    pub fn effective_compacted_end(&self) -> i64 {
+        self.zero_unless_within(self.compacted_end)
+    }
+
+    fn zero_unless_within(&self, end: i64) -> i64 {
+        if end > self.start_offset { end } else { 0 }
     }
 }

@@ -87,13 +87,13 @@ impl Partition {
 
     /// The offset below which tombstones have taken effect: here, or on the replica from which the
     /// segments were copied.
-    pub fn compacted_or_purged_offset(&self) -> i64 {
-        self.log_summary().compacted_offset().max(self.state().purge().offset())
+    pub fn cleaned_or_purged_offset(&self) -> i64 {
+        self.log_summary().effective_cleaned_offset().max(self.state().purge().offset())
     }
 
     /// The offset below which compaction may have removed records, also under an earlier
     /// `cleanup.policy`. For copied segments, only their source's purge offset is known.
-    pub fn compacted_end(&self) -> i64 {
+    pub fn compacted_or_purged_end(&self) -> i64 {
         self.log_summary().compacted_end.max(self.state().purge().offset())
     }
 

@@ -183,7 +183,7 @@ pub(super) fn has_transactions(batches: &Bytes) -> bool {
 fn check_not_compacted(partition: &Partition) -> Result<(), ReadError> {
     let log = partition.log_summary();
     // The topic may have been compacted before its policy changed.
-    match log.is_compacted || partition.compacted_end() > log.start_offset {
+    match log.is_compacted || partition.compacted_or_purged_end() > log.start_offset {
         true => Err(ReadError::Storage),
         false => Ok(()),
     }

@@ -225,7 +225,7 @@ fn note(
 ) -> Option<BackupNote> {
     let before = generation.tip.map(|(_, note)| note).unwrap_or_default();
     let (end, purge_offset) = (segment.end_offset, partition.state().purge().offset());
-    let was_cleaned = segment.base_offset < partition.compacted_end();
+    let was_cleaned = segment.base_offset < partition.compacted_or_purged_end();
     let was_compacted = uploaded.has_gaps && (was_cleaned || is_compacted(partition));
     let may_be_purged = was_compacted && segment.base_offset < purge_offset;
     if may_be_purged && may_lack_tombstones(progress, partition, generation) {

@@ -89,7 +89,8 @@ fn require_purge(
 
     let state = partition.state();
     let start = state.earliest_offset();
-    let is_compacted = state.config().cleanup_policy.compact || partition.compacted_end() > start;
+    let is_compacted =
+        state.config().cleanup_policy.compact || partition.compacted_or_purged_end() > start;
     let found = schedule.backup(id, state.leader_epoch(), |it| {
         let finished = it.grace.purges.require(age_max, start, is_compacted, now);
         (finished, it.grace.purges.obstacle.clone())

@@ -99,9 +99,7 @@ impl PartitionResponder {
             }
         }
         // Compaction removes markers, and the records that they ended.
-        let log = view.partition.log_summary();
-        let compacted_end =
-            if log.compacted_end > log.start_offset { log.compacted_end } else { 0 };
+        let compacted_end = view.partition.log_summary().effective_compacted_end();
         let floor = view.offsets.start.max(compacted_end);
         let is_active =
             |it: &Search| !it.tracer.is_done() && it.offset > floor && it.bytes < SEARCH_BYTES_MAX;
