@@ -8,6 +8,7 @@ use std::ops::Range;
 
 use local_store::log::Stored;
 use record::BatchHeader;
+use record::layout::NO_TIMESTAMP;
 
 /// What may explain a difference between a stray and its partition.
 #[derive(Clone, Copy, Debug, Default)]
@@ -135,12 +136,23 @@ fn is_redundant(kept: &BatchHeader, found: &BatchHeader, rules: Rules) -> bool {
         && origin(kept) == origin(found)
         && found.records_count > 0
         && found.records_count != kept.records_count;
+    // The front of a compacted batch may be all its records. Unlike a batch that stands for lost
+    // records, the empty one that remains has a timestamp.
+    let newest = |it: &BatchHeader| (it.partition_leader_epoch, it.max_timestamp);
+    let is_emptied = is_in_place
+        && newest(kept) == newest(found)
+        && found.records_count == 0
+        && found.max_timestamp != NO_TIMESTAMP;
 
-    is_trimmed || (rules.is_replaceable && is_replaced) || (rules.may_compact && is_compacted)
+    is_trimmed
+        || is_emptied
+        || (rules.is_replaceable && is_replaced)
+        || (rules.may_compact && is_compacted)
 }
 
 #[cfg(test)]
 mod tests {
+    use local_store::cleaner::trimmed_batch;
     use record::BatchBuilder;
     use replica::without_records;
 
@@ -182,6 +194,23 @@ mod tests {
 
         let of_a_fork = BatchHeader { partition_leader_epoch: 7, ..trimmed };
         assert!(!is_redundant(&whole, &of_a_fork, Rules::default()));
+    }
+
+    #[test]
+    fn a_compacted_batch_that_lost_all_records_with_its_front_matches_the_whole_batch() {
+        for (timestamp, is_recognized) in [(1, true), (NO_TIMESTAMP, false)] {
+            let mut batch = BatchBuilder::new().base_offset(5).leader_epoch(0);
+            batch.push(timestamp, None, Some(b"v"), &[]).unwrap();
+            batch.set_last_offset_delta(2);
+            let bytes = batch.finish().unwrap();
+            let whole = BatchHeader::parse(bytes).unwrap();
+            let matches = |found: &[u8]| {
+                is_redundant(&whole, &BatchHeader::parse(found).unwrap(), Rules::default())
+            };
+
+            assert_eq!(matches(&trimmed_batch(bytes, 6).unwrap().unwrap()), is_recognized);
+            assert!(!matches(&without_records(5, 3, 0)), "that stands for lost records");
+        }
     }
 
     #[test]
