@@ -1,4 +1,4 @@
-//! What checkpoints write and visit.
+//! What checkpoints write and visit, and what a replica keeps when it is opened from one.
 
 use std::collections::BTreeMap;
 use std::rc::Rc;
@@ -6,8 +6,11 @@ use std::rc::Rc;
 use bytes::Bytes;
 use context::{checkpoint_path, stream_dir};
 use local_store::checkpoint::{Checkpoint, LogCheckpoint};
-use local_store::log::{ActiveState, CompactionBounds, LogState};
+use local_store::log::{
+    ActiveState, CompactionBounds, LogState, UNCONFIRMED_DIR_SUFFIX, end_offset_in,
+};
 use metadata::{FormatVersion, MetadataRecord, PartitionId, PartitionRecord, RaftGroupId, TopicId};
+use record::BatchBuilder;
 use runtime::fs;
 
 use crate::checkpoint::log_state::{log_checkpoint, within_segments};
@@ -152,6 +155,35 @@ fn an_idle_partition_gets_the_fields_of_a_format_version_once_it_is_finalized() 
 
         bench.change(&[MetadataRecord::FinalizeFormat { version: FormatVersion::V15 }]).await;
         assert_eq!(stored_end().await, Some(3));
+    });
+}
+
+#[test]
+fn extents_at_offsets_that_an_offline_replica_has_skipped_survive_a_restart_and_a_rebuild() {
+    on_a_shard(|bench| async move {
+        let (shard, partition) = (&bench.shard, bench.shard.partitions.get(ID).unwrap());
+        shard.log_store.expect_extents(1);
+        bench.write(ID.index, 1_000).await;
+        checkpoint(&bench).await;
+        let mut extent = BatchBuilder::new().base_offset(1).leader_epoch(1);
+        extent.push(1_001, None, Some(b"v"), &[]).unwrap();
+        let segment = partition.log.dir().join(format!("{:020}.log", 0));
+        let bytes = [&fs::read(&segment).await.unwrap(), extent.finish().unwrap()].concat();
+        fs::write_atomic(&segment, &bytes).await.unwrap();
+
+        let lock = shard.maintenance.lock().await;
+        assert!(shard.spills.begin(&lock, &partition));
+        let _ = partition.state.borrow_mut().become_follower();
+        shard.spills.skip_to(&lock, &partition, 5);
+        let spilled = partition.flush_log().synced_state();
+        let reopened = reopen(&bench, log_checkpoint(&partition, spilled, FormatVersion::V15));
+        reopened.log.reopen().await;
+        reopened.log.append(&[], &[]).await.unwrap();
+
+        let data_dir = &shard.shard.node.config.data_dir;
+        let mut dirs = fs::read_dir(data_dir).await.unwrap().into_iter();
+        let stray = dirs.find(|it| it.name.ends_with(UNCONFIRMED_DIR_SUFFIX)).expect("a stray");
+        assert_eq!(end_offset_in(&data_dir.join(stray.name)).await.unwrap(), Some(2));
     });
 }
 

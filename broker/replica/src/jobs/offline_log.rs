@@ -136,7 +136,7 @@ impl OfflineLog {
             }
             Discard::Stale => {
                 log.discard_until(0);
-                log.all_may_be_surplus();
+                log.unsynced_may_be_surplus();
             }
         }
         Ok(())
