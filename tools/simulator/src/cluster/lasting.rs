@@ -26,6 +26,8 @@ pub struct Lasting {
     corrupt: Replicas,
     failing: Replicas,
     without_drive: Replicas,
+    /// The replicas that have ever started without their drive, amid extents.
+    lost_runs: Replicas,
     /// Partitions whose only replica has had read errors, with the time at which those ended.
     unreadable: RefCell<BTreeMap<TopicPartition, Option<Instant>>>,
 }
@@ -38,6 +40,14 @@ impl Lasting {
     /// Sets the replicas whose drive is out on a node that is otherwise healthy.
     pub fn set_without_drive(&self, replicas: Vec<(TopicPartition, usize)>) {
         self.without_drive.replace(replicas.into_iter().collect());
+    }
+
+    pub fn note_lost_runs(&self, replicas: &[(TopicPartition, usize)]) {
+        self.lost_runs.borrow_mut().extend(replicas.iter().cloned());
+    }
+
+    pub fn has_lost_runs(&self, at: &TopicPartition, node: usize) -> bool {
+        self.lost_runs.borrow().contains(&(at.clone(), node))
     }
 
     /// Whether the replica was ever corrupted.

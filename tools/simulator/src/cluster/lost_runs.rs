@@ -58,6 +58,7 @@ async fn start_without_drives(cluster: &Rc<Cluster>) -> Result<(), String> {
         false => "some nodes started without a drive",
     });
     faults::restart_stopped(cluster).await;
+    cluster.lasting.note_lost_runs(&impaired);
     cluster.lasting.set_without_drive(impaired);
     // Otherwise the drives return at any step of a survey.
     if cluster.below(4) > 0 {

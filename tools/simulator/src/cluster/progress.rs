@@ -77,6 +77,9 @@ async fn check_partition(cluster: Rc<Cluster>, trouble: Trouble, at: TopicPartit
                 return cluster
                     .mark("a partition needed a node that the metadata leader could not reach");
             }
+            if view.as_ref().is_some_and(|it| needs_an_absent_source(&cluster, &trouble, &at, it)) {
+                return cluster.mark("offline replicas waited for a source that was down");
+            }
             return cluster.violation(format!(
                 "{at:?} accepted no write for {PROGRESS_TIMEOUT:?} while nodes {healthy:?} were \
                  healthy; node {node} reports {view:?} at {:?}",
@@ -104,6 +107,19 @@ async fn needs_a_node_without_metadata(
         }
     }
     false
+}
+
+/// Whether the fault has hit a replica that was out with its drive, while the others are offline
+/// too. They may have skipped its committed records, which they need before they can be rebuilt.
+fn needs_an_absent_source(
+    cluster: &Cluster,
+    trouble: &Trouble,
+    at: &TopicPartition,
+    view: &PartitionView,
+) -> bool {
+    let is_absent_source =
+        |node: &usize| !trouble.spares(cluster, *node) && cluster.lasting.has_lost_runs(at, *node);
+    view.offline.len() == view.replicas.len() && view.replicas.iter().any(is_absent_source)
 }
 
 async fn is_exempt(
