@@ -18,6 +18,8 @@ pub struct PendingAppend<C, U, R> {
     pub undo: Vec<U>,
     /// Responses that could expose uncommitted state, deferred until this append commits.
     pub deferred: Vec<(RequestToken, R)>,
+    /// The deferred request that issued the append. The others only wait for it.
+    pub issuer: Option<RequestToken>,
 }
 
 /// Pending appends in ticket order. The runtime bounds them by limiting in-flight requests.
@@ -61,7 +63,8 @@ impl<C, U, R> Appends<C, U, R> {
     ) -> Ticket {
         self.issued += 1;
         let ticket = Ticket(self.issued);
-        self.pending.push_back(PendingAppend { ticket, completion, undo, deferred: Vec::new() });
+        let (deferred, issuer) = (Vec::new(), None);
+        self.pending.push_back(PendingAppend { ticket, completion, undo, deferred, issuer });
         effects.appends.push(Append { ticket, records, kind });
         ticket
     }
@@ -73,10 +76,15 @@ impl<C, U, R> Appends<C, U, R> {
         response: R,
         effects: &mut Effects<R, Call>,
     ) {
-        match self.pending.back_mut() {
-            Some(append) => append.deferred.push((token, response)),
-            None => effects.respond(token, response),
+        let Some(append) = self.pending.back_mut() else {
+            return effects.respond(token, response);
+        };
+
+        // The effects are those of the current event.
+        if effects.appends.last().is_some_and(|issued| issued.ticket == append.ticket) {
+            append.issuer.get_or_insert(token);
         }
+        append.deferred.push((token, response));
     }
 
     /// Drops the deferred responses whose requests are no longer awaited.

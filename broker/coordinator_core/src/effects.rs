@@ -39,6 +39,17 @@ pub enum AppendFailure {
     CoordinatorFenced,
 }
 
+impl AppendFailure {
+    /// The failure of an append or a request that has only waited for the failed append. Its client
+    /// retries this one, whereas it would give up on a fence or a size that is not its own.
+    pub fn for_waiters(self) -> AppendFailure {
+        match self {
+            AppendFailure::NotLeader => AppendFailure::NotLeader,
+            _ => AppendFailure::NotAvailable,
+        }
+    }
+}
+
 /// Records to be written as one batch.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Append {

@@ -271,11 +271,8 @@ impl GroupCoordinator {
 
     fn failed(&mut self, ticket: Ticket, failure: AppendFailure) {
         while let Some(append) = self.appends.pop_failed(ticket) {
-            let error = match append.ticket == ticket || failure == AppendFailure::NotLeader {
-                true => GroupError::from(failure),
-                // Failed only because an earlier append did, so the client should retry.
-                false => GroupError::CoordinatorNotAvailable,
-            };
+            let retry = GroupError::from(failure.for_waiters());
+            let error = if append.ticket == ticket { failure.into() } else { retry };
             for undo in append.undo.into_iter().rev() {
                 self.undo(undo);
             }
@@ -293,6 +290,7 @@ impl GroupCoordinator {
                 }
             }
             for (token, response) in append.deferred {
+                let error = if append.issuer == Some(token) { error } else { retry };
                 self.effects.respond(token, response.into_failure(error));
             }
         }

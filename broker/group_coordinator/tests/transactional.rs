@@ -42,17 +42,20 @@ fn end(world: &mut World, producer: i64, is_commit: bool) {
     assert_eq!(world.ask(marker(producer, is_commit)), Response::WriteMarker(None));
 }
 
-/// The committed offset, and whether it is unstable.
-fn fetch(world: &mut World) -> (Option<i64>, bool) {
+fn stable_fetch() -> Request {
     let topic = OffsetFetchTopic { name: "t".into(), topic_id: [7; 16], partitions: vec![0] };
-    let request = OffsetFetchRequest {
+    Request::OffsetFetch(OffsetFetchRequest {
         member_id: None,
         member_epoch: -1,
         group_id: Arc::from("g"),
         topics: Some(vec![topic]),
         require_stable: true,
-    };
-    let Response::OffsetFetch(response) = world.ask(Request::OffsetFetch(request)) else {
+    })
+}
+
+/// The committed offset, and whether it is unstable.
+fn fetch(world: &mut World) -> (Option<i64>, bool) {
+    let Response::OffsetFetch(response) = world.ask(stable_fetch()) else {
         panic!("expected an OffsetFetch response")
     };
     (offsets_of(world, "g").into_values().next(), response.topics[0].unstable.contains(&0))
@@ -147,6 +150,26 @@ fn a_marker_that_the_log_rejects_is_undone() {
         let rejected = Response::WriteMarker(Some(GroupError::TransactionCoordinatorFenced));
         assert_eq!(world.responses.pop(), Some((token, rejected)));
         expect(world, None, true);
+    }
+}
+
+#[test]
+fn a_request_that_waits_behind_a_rejected_append_gets_an_error_that_it_can_retry() {
+    for (failure, expected) in [
+        (AppendFailure::CoordinatorFenced, GroupError::CoordinatorNotAvailable),
+        (AppendFailure::ProducerFenced, GroupError::CoordinatorNotAvailable),
+        (AppendFailure::TooLarge, GroupError::CoordinatorNotAvailable),
+        (AppendFailure::NotLeader, GroupError::NotCoordinator),
+    ] {
+        let world = &mut World::new(Settings::default());
+        world.commits_at_once = false;
+        let writer = world.request(marker(1, true));
+        let reader = world.request(stable_fetch());
+        world.fail(failure);
+
+        let rejected = Response::WriteMarker(Some(failure.into()));
+        let failed = OffsetFetchResponse { error: Some(expected), topics: Vec::new() };
+        assert_eq!(world.responses, [(writer, rejected), (reader, Response::OffsetFetch(failed))]);
     }
 }
 

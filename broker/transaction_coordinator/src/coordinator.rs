@@ -238,17 +238,14 @@ impl TransactionCoordinator {
 
     fn on_append_failed(&mut self, ticket: Ticket, failure: AppendFailure) {
         while let Some(append) = self.appends.pop_failed(ticket) {
-            let error = match append.ticket == ticket || failure == AppendFailure::NotLeader {
-                true => TransactionError::from(failure),
-                // Failed only because an earlier append did, so the client should retry.
-                false => TransactionError::CoordinatorNotAvailable,
-            };
             let id = append.completion.id;
             for previous in append.undo {
                 self.table.replace(&id, previous, &self.settings, &self.requester);
             }
             for (token, _) in append.deferred {
-                self.effects.respond(token, Err(error));
+                let is_own = append.ticket == ticket && append.issuer == Some(token);
+                let failure = if is_own { failure } else { failure.for_waiters() };
+                self.effects.respond(token, Err(failure.into()));
             }
             // Resuming them instead could repeat the failing append without a pause.
             self.fail_waiting(&id, TransactionError::CoordinatorNotAvailable);
