@@ -26,7 +26,8 @@ pub struct Lasting {
     corrupt: Replicas,
     failing: Replicas,
     without_drive: Replicas,
-    /// The replicas that have ever started without their drive, amid extents.
+    /// The replicas that have started without their drive amid extents, until their partition is
+    /// seen to accept a write.
     lost_runs: Replicas,
     /// Partitions whose only replica has had read errors, with the time at which those ended.
     unreadable: RefCell<BTreeMap<TopicPartition, Option<Instant>>>,
@@ -44,6 +45,10 @@ impl Lasting {
 
     pub fn note_lost_runs(&self, replicas: &[(TopicPartition, usize)]) {
         self.lost_runs.borrow_mut().extend(replicas.iter().cloned());
+    }
+
+    pub fn note_write(&self, at: &TopicPartition) {
+        self.lost_runs.borrow_mut().retain(|(partition, _)| partition != at);
     }
 
     pub fn has_lost_runs(&self, at: &TopicPartition, node: usize) -> bool {

@@ -64,6 +64,7 @@ async fn check_partition(cluster: Rc<Cluster>, trouble: Trouble, at: TopicPartit
         }
         let mut producer = Producer::plain(Client::with_bootstrap(&cluster, healthy.clone()));
         if matches!(timeout(ATTEMPT_TIMEOUT, producer.probe(&at)).await, Ok(true)) {
+            cluster.lasting.note_write(&at);
             return cluster.mark("a partition accepted a write during a fault");
         }
         let mut client = Client::new(&cluster);
