@@ -245,6 +245,6 @@ fn a_stale_replica_keeps_everything_whatever_its_cleanup_policy_is_by_now() {
         let replica = Replica::new(LogConfig::default());
         replica.commit(1).await;
         fs::remove_file(replica.log.dir().join("leader-epoch-checkpoint")).await.unwrap();
-        assert_eq!(replica.restart(LogState::new(0, NOW), Log::unsynced_may_be_surplus).await, [0]);
+        assert_eq!(replica.restart(LogState::new(0, NOW), Log::all_may_be_surplus).await, [0]);
     });
 }

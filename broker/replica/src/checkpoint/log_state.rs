@@ -36,6 +36,9 @@ pub(crate) fn log_checkpoint(
         extra.unerased_end = partition.state().unerased_end();
         let compacted_end = partition.log.compacted_end();
         extra.compacted_end = (compacted_end > segments.cleaned_offset).then_some(compacted_end);
+        // The WAL refers to the other lost runs, until a snapshot replaces its entries.
+        let skipped = segments.end_offset..state.log_start_offset;
+        extra.skipped_runs = partition.log.protected().stored(skipped);
     }
 
     let mut extra = extra.encode();

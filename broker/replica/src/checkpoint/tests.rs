@@ -7,16 +7,18 @@ use bytes::Bytes;
 use context::{checkpoint_path, stream_dir};
 use local_store::checkpoint::{Checkpoint, LogCheckpoint};
 use local_store::log::{
-    ActiveState, CompactionBounds, LogState, UNCONFIRMED_DIR_SUFFIX, end_offset_in,
+    ActiveState, CompactionBounds, LogState, UNCOMMITTED_PREFIX, end_offset_in,
 };
 use metadata::{FormatVersion, MetadataRecord, PartitionId, PartitionRecord, RaftGroupId, TopicId};
 use record::BatchBuilder;
 use runtime::fs;
 
 use crate::checkpoint::log_state::{log_checkpoint, within_segments};
-use crate::fixture::{Bench, TOPIC, on_a_shard};
+use crate::fixture::{Before, Bench, TOPIC, on_a_shard};
 use crate::format::checkpoint::{log_name, parse_log_name};
+use crate::format::empty_batch::without_records;
 use crate::format::partition_extra::PartitionExtra;
+use crate::jobs::offline_log::OfflineLog;
 use crate::partitions::partition::Partition;
 use crate::startup::recovered_logs::{RecoveredLog, newest_logs};
 
@@ -158,32 +160,60 @@ fn an_idle_partition_gets_the_fields_of_a_format_version_once_it_is_finalized() 
     });
 }
 
+/// Takes a replica with one record offline, whose segment then ends with a lost run at offset 1.
+async fn offline_with_a_lost_run(bench: &Bench) -> Rc<Partition> {
+    let partition = bench.shard.partitions.get(ID).unwrap();
+    bench.write(ID.index, 1_000).await;
+    checkpoint(bench).await;
+
+    let mut run = BatchBuilder::new().base_offset(1).leader_epoch(1);
+    run.push(1_001, None, Some(b"v"), &[]).unwrap();
+    let segment = partition.log.dir().join(format!("{:020}.log", 0));
+    let bytes = [&fs::read(&segment).await.unwrap(), run.finish().unwrap()].concat();
+    fs::write_atomic(&segment, &bytes).await.unwrap();
+    partition.log.protect((1, 2, 1).into());
+
+    assert!(bench.shard.spills.begin(&bench.shard.maintenance.lock().await, &partition));
+    partition
+}
+
+/// The end offset of the stray that a rebuild begins with after a restart, if there is one.
+async fn end_of_stray_after_a_restart(bench: &Bench, partition: &Rc<Partition>) -> Option<i64> {
+    let spilled = partition.flush_log().synced_state();
+    let reopened = reopen(bench, log_checkpoint(partition, spilled, FormatVersion::V15));
+    reopened.log.reopen().await;
+    reopened.log.append(&[], &[]).await.unwrap();
+
+    let data_dir = &bench.shard.shard.node.config.data_dir;
+    let mut dirs = fs::read_dir(data_dir).await.unwrap().into_iter();
+    let stray = dirs.find(|it| it.name.starts_with(UNCOMMITTED_PREFIX))?;
+    end_offset_in(&data_dir.join(stray.name)).await.unwrap()
+}
+
 #[test]
-fn extents_at_offsets_that_an_offline_replica_has_skipped_survive_a_restart_and_a_rebuild() {
+fn a_lost_run_that_an_offline_replica_has_skipped_is_kept_after_a_restart() {
     on_a_shard(|bench| async move {
-        let (shard, partition) = (&bench.shard, bench.shard.partitions.get(ID).unwrap());
-        shard.log_store.expect_extents(1);
-        bench.write(ID.index, 1_000).await;
-        checkpoint(&bench).await;
-        let mut extent = BatchBuilder::new().base_offset(1).leader_epoch(1);
-        extent.push(1_001, None, Some(b"v"), &[]).unwrap();
-        let segment = partition.log.dir().join(format!("{:020}.log", 0));
-        let bytes = [&fs::read(&segment).await.unwrap(), extent.finish().unwrap()].concat();
-        fs::write_atomic(&segment, &bytes).await.unwrap();
-
-        let lock = shard.maintenance.lock().await;
-        assert!(shard.spills.begin(&lock, &partition));
+        let partition = offline_with_a_lost_run(&bench).await;
         let _ = partition.state.borrow_mut().become_follower();
-        shard.spills.skip_to(&lock, &partition, 5);
-        let spilled = partition.flush_log().synced_state();
-        let reopened = reopen(&bench, log_checkpoint(&partition, spilled, FormatVersion::V15));
-        reopened.log.reopen().await;
-        reopened.log.append(&[], &[]).await.unwrap();
+        bench.shard.spills.skip_to(&bench.shard.maintenance.lock().await, &partition, 5);
 
-        let data_dir = &shard.shard.node.config.data_dir;
-        let mut dirs = fs::read_dir(data_dir).await.unwrap().into_iter();
-        let stray = dirs.find(|it| it.name.ends_with(UNCONFIRMED_DIR_SUFFIX)).expect("a stray");
-        assert_eq!(end_offset_in(&data_dir.join(stray.name)).await.unwrap(), Some(2));
+        assert_eq!(end_of_stray_after_a_restart(&bench, &partition).await, Some(2));
+    });
+}
+
+#[test]
+fn a_lost_run_is_not_kept_once_it_has_been_trimmed_from_the_spill_log() {
+    on_a_shard(|bench| async move {
+        let partition = offline_with_a_lost_run(&bench).await;
+        let spill_log = partition.flush_log();
+        for offset in 1..3 {
+            spill_log.append(&[without_records(offset, 1, 1)], &[]).await.unwrap();
+        }
+        OfflineLog::of(&partition).unwrap().trim_spill(Some(&Before(2))).await.unwrap();
+        spill_log.sync().await.unwrap();
+        assert_eq!(spill_log.synced_state().log_start_offset, 2);
+
+        assert_eq!(end_of_stray_after_a_restart(&bench, &partition).await, None);
     });
 }
 

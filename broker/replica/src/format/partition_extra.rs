@@ -17,6 +17,7 @@ const PURGE_TAG: u16 = 20;
 const LOST_RANGES_TAG: u16 = 25;
 const UNERASED_END_TAG: u16 = 30;
 const COMPACTED_END_TAG: u16 = 31;
+const SKIPPED_RUNS_TAG: u16 = 32;
 
 /// The state of a partition as of the end of its segments.
 #[derive(Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -50,6 +51,10 @@ pub(crate) struct PartitionExtra {
     /// cleaned offset of the log's state.
     #[serde(skip)]
     pub compacted_end: Option<i64>,
+    /// The lost runs between an offline replica's segments and its spill log. The field
+    /// [`SKIPPED_RUNS_TAG`], from format version 15 on; omitted while it is empty.
+    #[serde(skip)]
+    pub skipped_runs: Vec<StoredRange>,
 }
 
 impl PartitionExtra {
@@ -69,6 +74,7 @@ impl PartitionExtra {
             lost_ranges: state.lost_ranges().stored(0..end),
             unerased_end: None,
             compacted_end: None,
+            skipped_runs: Vec::new(),
         }
     }
 
@@ -95,6 +101,9 @@ impl PartitionExtra {
         if let Some(end) = &self.compacted_end {
             extensions = extensions.with(COMPACTED_END_TAG, end);
         }
+        if !self.skipped_runs.is_empty() {
+            extensions = extensions.with(SKIPPED_RUNS_TAG, &self.skipped_runs);
+        }
         extensions.encode_after(self)
     }
 
@@ -107,6 +116,7 @@ impl PartitionExtra {
         extra.lost_ranges = extensions.take(LOST_RANGES_TAG)?.unwrap_or_default();
         extra.unerased_end = extensions.take(UNERASED_END_TAG)?;
         extra.compacted_end = extensions.take(COMPACTED_END_TAG)?;
+        extra.skipped_runs = extensions.take(SKIPPED_RUNS_TAG)?.unwrap_or_default();
         extra.sections = extensions;
         Ok(extra)
     }
@@ -207,6 +217,13 @@ mod tests {
         let blob = [GOLDEN, &[31, 2, 0xd8, 4]].concat();
         let extra = PartitionExtra::decode(&blob).unwrap();
         assert_eq!((extra.compacted_end, extra.encode()), (Some(300), blob));
+    }
+
+    #[test]
+    fn the_skipped_runs_are_field_32() {
+        let blob = [GOLDEN, &[32, 4, 1, 2, 6, 14]].concat();
+        let extra = PartitionExtra::decode(&blob).unwrap();
+        assert_eq!((extra.encode(), extra.skipped_runs), (blob, vec![(1, 3, 7)]));
     }
 
     #[test]

@@ -176,6 +176,9 @@ impl LogOpener {
         if let Some(end) = extra.compacted_end {
             log.restore_compacted_end(end);
         }
+        for run in extra.skipped_runs {
+            log.protect(run.into());
+        }
         let purge = Purge::restore(extra.purge, LogSummary::of(&log).effective_cleaned_offset());
         let stored = StoredLog { purge, ..stored };
         let mut state =
@@ -191,12 +194,7 @@ impl LogOpener {
         if leads {
             state.lead(placement.leader_epoch);
         }
-        match offline.is_some() && log.end_offset() < log_state.log_start_offset {
-            // The replica has skipped these offsets. Its WAL no longer refers to its extents there,
-            // which may be their last copy.
-            true => log.unsynced_may_be_surplus(),
-            false => self.protect_surplus(&log, placement, log_state.end_offset),
-        }
+        self.protect_surplus(&log, placement, log_state.end_offset);
         let partition = self.new_partition(state, log, drive, self.images.current().index);
         if let Some(offline) = &offline {
             let spill_drive = drives.find(extra.drives.and_then(|it| it.spill));
@@ -227,7 +225,7 @@ impl LogOpener {
             log.surplus_begins_at(end, &replayed);
         } else if log.config().compact && log.end_offset() == 0 && checkpointed_end > 0 {
             // A stale replica may have stopped before it set its segments aside.
-            log.unsynced_may_be_surplus();
+            log.all_may_be_surplus();
         } else {
             log.surplus_may_begin_at(end, &replayed);
         }

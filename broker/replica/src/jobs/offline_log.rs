@@ -136,7 +136,7 @@ impl OfflineLog {
             }
             Discard::Stale => {
                 log.discard_until(0);
-                log.unsynced_may_be_surplus();
+                log.all_may_be_surplus();
             }
         }
         Ok(())
@@ -212,6 +212,7 @@ impl OfflineLog {
             if let Ok(start) = spill.batch_start(offset).await
                 && self.partition.log.is_offline()
             {
+                self.partition.log.unprotect(spill.log.log_start_offset()..start);
                 spill.log.delete_before(start);
             }
             spill.log.apply_retention(wall_clock_ms()).await

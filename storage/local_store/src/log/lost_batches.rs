@@ -42,6 +42,11 @@ impl Log {
         self.inner.borrow_mut().protected.add(range);
     }
 
+    /// The ranges of [`Log::protect`] that have yet to be saved.
+    pub fn protected(&self) -> LostRanges {
+        self.inner.borrow().protected.clone()
+    }
+
     /// Withdraws [`Log::protect`] for offsets that the caller has stored elsewhere.
     pub fn unprotect(&self, offsets: std::ops::Range<i64>) {
         self.inner.borrow_mut().protected.remove(offsets);

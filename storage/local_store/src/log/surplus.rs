@@ -98,10 +98,9 @@ impl Log {
         self.inner.borrow_mut().surplus.iter_mut().for_each(|it| it.may_be_extents = false);
     }
 
-    /// Declares that all beyond [`Log::synced_state`] is surplus, because this node does not have the
-    /// batches that follow it anywhere else.
-    pub fn unsynced_may_be_surplus(&self) {
-        self.surplus_may_begin_at(self.synced_state().end_offset, &[]);
+    /// Declares that the whole directory of a stale replica is surplus, as it must be copied again.
+    pub fn all_may_be_surplus(&self) {
+        self.surplus_may_begin_at(0, &[]);
         self.rule_out_extents();
     }
 
