@@ -21,6 +21,7 @@ use runtime::Mutant;
 use runtime::time::{Instant, timeout};
 
 use crate::store::Store;
+use crate::valid_read::read_until_valid;
 
 /// A request that takes longer is reported while it is still running.
 const SLOW_AFTER: Duration = Duration::from_secs(5);
@@ -198,26 +199,14 @@ impl Bucket {
         self.request("delete", dir, |store| store.delete_dir(dir)).await
     }
 
-    /// Reads and decodes an object or a range of it; `None` if it is missing or corrupt. It counts
-    /// as corrupt only if two reads return the same bytes, because the network corrupts too.
+    /// Reads and decodes an object or a range of it; `None` if it is missing or corrupt.
     pub async fn read_valid<T>(
         &self,
         key: &str,
         range: Option<Range<u64>>,
         decode: impl Fn(Bytes) -> Option<T>,
     ) -> Result<Option<T>, StoreError> {
-        let mut invalid = None;
-        for _ in 0..2 {
-            let bytes = match self.get(key, range.clone()).await {
-                Err(StoreError::NotFound) => return Ok(None),
-                read => read?,
-            };
-            match decode(bytes.clone()) {
-                None if invalid.as_ref() != Some(&bytes) => invalid = Some(bytes),
-                decoded => return Ok(decoded),
-            }
-        }
-        Err(StoreError::Failed(format!("two reads of {key} returned different bytes")))
+        read_until_valid(key, || self.get(key, range.clone()), decode).await
     }
 
     /// [`Bucket::read_valid`] for the index of a segment in a partition's `dir`.
