@@ -15,6 +15,7 @@ use crate::bucket::Bucket;
 use crate::limits::BLOCK_BYTES;
 use crate::reindex::Reindexer;
 use crate::state::RemoteState;
+use crate::valid_read::READS_MAX;
 
 /// Reads a partition's batches from either tier, past the caches.
 pub(crate) struct OwnRecords<'a> {
@@ -60,10 +61,12 @@ impl<'a> OwnRecords<'a> {
             return Ok(true);
         }
         // The network corrupts too.
-        match self.rebuild_index(name).await? == index {
-            true => Ok(false),
-            false => Err(StoreError::Failed(format!("two reads of {name} differ"))),
+        for _ in 1..READS_MAX {
+            if self.rebuild_index(name).await? != index {
+                return Err(StoreError::Failed(format!("two reads of {name} differ")));
+            }
         }
+        Ok(false)
     }
 
     async fn rebuild_index(&self, name: SegmentName) -> Result<SegmentIndex, StoreError> {

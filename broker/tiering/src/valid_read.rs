@@ -5,7 +5,7 @@ use remote_log::StoreError;
 
 /// A corrupt object has lasting consequences, and two reads of a small one may get the same flipped
 /// bit by chance.
-const READS_MAX: usize = 3;
+pub(crate) const READS_MAX: usize = 3;
 
 /// Reads until `decode` accepts the bytes. `None` if the object is missing, or if all reads return
 /// the same invalid bytes.
