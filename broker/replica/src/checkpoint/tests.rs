@@ -183,7 +183,10 @@ async fn end_of_stray_after_a_restart(bench: &Bench, partition: &Rc<Partition>) 
     let reopened = reopen(bench, log_checkpoint(partition, spilled, FormatVersion::V15));
     reopened.log.reopen().await;
     reopened.log.append(&[], &[]).await.unwrap();
+    end_of_stray(bench).await
+}
 
+async fn end_of_stray(bench: &Bench) -> Option<i64> {
     let data_dir = &bench.shard.shard.node.config.data_dir;
     let mut dirs = fs::read_dir(data_dir).await.unwrap().into_iter();
     let stray = dirs.find(|it| it.name.starts_with(UNCOMMITTED_PREFIX))?;
@@ -198,6 +201,19 @@ fn a_lost_run_that_an_offline_replica_has_skipped_is_kept_after_a_restart() {
         bench.shard.spills.skip_to(&bench.shard.maintenance.lock().await, &partition, 5);
 
         assert_eq!(end_of_stray_after_a_restart(&bench, &partition).await, Some(2));
+    });
+}
+
+#[test]
+fn a_skipped_run_is_not_kept_once_its_records_are_deleted() {
+    on_a_shard(|bench| async move {
+        let partition = offline_with_a_lost_run(&bench).await;
+        let _ = partition.state.borrow_mut().become_follower();
+        bench.shard.spills.skip_to(&bench.shard.maintenance.lock().await, &partition, 5);
+        partition.delete_records(&Before(2));
+
+        OfflineLog::of(&partition).unwrap().reopen().await.unwrap();
+        assert_eq!(end_of_stray(&bench).await, None);
     });
 }
 
