@@ -104,7 +104,7 @@ async fn compact_after_a_corrupt_segment(bench: &Bench) -> Rc<Partition> {
     file.write_all_at(40, Bytes::from_static(&[0xff; 8])).await.unwrap();
     let compacted = partition.log.compact(1_000, CompactionBounds::NONE, 1 << 20).await;
     assert!(compacted.unwrap().segments_before > 0);
-    assert_eq!(partition.log.cleaned_offset(), 0, "the first segment was skipped");
+    assert_eq!(partition.cleaned_or_purged_offset(), 0, "the first segment was skipped");
 
     partition.log.sync().await.unwrap();
     partition
