@@ -97,9 +97,17 @@ async fn check_single(nodes: &Nodes, history: &History, case: &Case) -> Result<(
     }
 }
 
+fn hides_batch(case: &Case) -> bool {
+    case.kind == "#.log" && matches!(case.fault, Fault::Unreadable(_))
+}
+
 fn sweep(shape: Shape, stride: usize) {
+    sweep_chosen(shape, stride, |_| true);
+}
+
+fn sweep_chosen(shape: Shape, stride: usize, is_chosen: fn(&Case) -> bool) {
     let history = History::write(shape);
-    let cases = cases_of(&history);
+    let cases = Vec::from_iter(cases_of(&history).into_iter().filter(is_chosen));
 
     let mut failures = Vec::new();
     for case in cases.iter().step_by(stride) {
@@ -115,6 +123,13 @@ fn sweep(shape: Shape, stride: usize) {
 #[test]
 fn a_corrupt_file_on_one_of_three_nodes_loses_nothing_while_another_lags() {
     sweep(Shape::Cluster, crash_stride(5));
+}
+
+/// The lagging node cannot copy past the sector, so the elected node never commits in its term. It
+/// serves as a follower outside the ISR, up to an old high watermark.
+#[test]
+fn a_consumer_that_reads_to_the_end_of_a_stalled_replica_gets_an_error_next() {
+    sweep_chosen(Shape::Cluster, 1, hides_batch);
 }
 
 #[test]
@@ -151,6 +166,5 @@ fn the_sweep_catches_the_mutants_of_its_path() {
     assert_fails(Mutant::AbsenceTakenForTheEnd, Shape::Cluster, "offset", cuts_wal);
     let flips_epoch = |it: &Case| it.kind == "#.log" && it.fault == Fault::Flipped(12);
     assert_fails(Mutant::FlippedEpochServed, Shape::Single, "leader epoch", flips_epoch);
-    let hides_batch = |it: &Case| it.kind == "#.log" && matches!(it.fault, Fault::Unreadable(_));
     assert_fails(Mutant::BadSectorFailsWholeRead, Shape::Single, "intact records", hides_batch);
 }

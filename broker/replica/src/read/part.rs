@@ -60,6 +60,8 @@ pub struct Read {
     pub bytes: usize,
     /// Why the read ended where it did.
     pub outcome: ReadOutcome,
+    /// The replica is a follower outside the ISR, so a read at its log end fails.
+    pub is_out_of_sync: bool,
 }
 
 /// Why a read ended. Only `AtEnd` and `HasMore` come with records.

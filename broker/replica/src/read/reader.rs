@@ -166,14 +166,15 @@ impl PartitionReader {
                 return Err(ReadError::NotLeader);
             }
             check_epochs(&state, part)?;
+            let is_out_of_sync = !state.leads() && self.is_out_of_sync(&state);
             if !state.leads() {
-                if self.would_hold_consumer(&state, part.offset) {
+                if self.would_hold_consumer(&state, part.offset, is_out_of_sync) {
                     return Err(ReadError::NotLeader);
                 }
                 self.raft.note_reader(state.group());
             }
 
-            let mut read = empty_read(&state);
+            let mut read = Read { is_out_of_sync, ..empty_read(&state) };
             let is_within = part.offset <= read.high_watermark;
             // A follower that lags cannot tell a divergence from epochs that it has yet to get.
             if !state.leads() && !is_within {
@@ -249,13 +250,19 @@ impl PartitionReader {
         Ok(read)
     }
 
+    fn is_out_of_sync(&self, state: &PartitionState) -> bool {
+        let image = self.images.borrow();
+        image.groups.get(&state.group()).is_some_and(|it| !it.in_sync().contains(&image.node))
+    }
+
     /// Whether a follower must send a consumer at `offset` elsewhere: it has no leader, or it has
     /// nothing more for the consumer and its leader does not count it as in sync.
-    fn would_hold_consumer(&self, state: &PartitionState, offset: Offset) -> bool {
-        let is_out_of_sync = || {
-            let image = self.images.borrow();
-            image.groups.get(&state.group()).is_some_and(|it| !it.in_sync().contains(&image.node))
-        };
+    fn would_hold_consumer(
+        &self,
+        state: &PartitionState,
+        offset: Offset,
+        is_out_of_sync: bool,
+    ) -> bool {
         // Beyond the high watermark, the fetch ends with an error of its own.
         let is_at_end = (state.last_stable_offset()..=state.high_watermark()).contains(&offset.0);
 
@@ -263,7 +270,7 @@ impl PartitionReader {
             return true;
         }
 
-        let is_stalled = is_at_end && is_out_of_sync();
+        let is_stalled = is_at_end && is_out_of_sync;
         if is_stalled && Mutant::LeaderlessReplicaServes.is_on() {
             return false;
         }
@@ -469,6 +476,7 @@ pub fn empty_read(state: &PartitionState) -> Read {
         aborted: Vec::new(),
         bytes: 0,
         outcome: ReadOutcome::AtEnd,
+        is_out_of_sync: false,
     }
 }
 

@@ -22,6 +22,7 @@ pub fn sent(response: &PartitionResponse, read_committed: bool) -> SentState {
     match &response.result {
         Ok(read) => {
             let notable = read.outcome.redirects();
+            let may_idle = !notable && !read.is_out_of_sync;
             let end = if read_committed { read.last_stable_offset } else { read.high_watermark };
             SentState {
                 high_watermark: read.high_watermark.0,
@@ -31,7 +32,7 @@ pub fn sent(response: &PartitionResponse, read_committed: bool) -> SentState {
                 has_backlog: read.outcome.has_backlog(),
                 notable,
                 failed: false,
-                end_offset: (!notable).then_some(end.0),
+                end_offset: may_idle.then_some(end.0),
             }
         }
         Err(_) => SentState {
@@ -75,6 +76,7 @@ fn idle_response(partitions: &SessionPartitions, position: u32) -> PartitionResp
         aborted: Vec::new(),
         bytes: 0,
         outcome: ReadOutcome::AtEnd,
+        is_out_of_sync: false,
     };
     PartitionResponse { key: key.clone(), result: Ok(read) }
 }
