@@ -15,7 +15,6 @@ use crate::bucket::Bucket;
 use crate::limits::BLOCK_BYTES;
 use crate::reindex::Reindexer;
 use crate::state::RemoteState;
-use crate::valid_read::READS_MAX;
 
 /// Reads a partition's batches from either tier, past the caches.
 pub(crate) struct OwnRecords<'a> {
@@ -56,22 +55,8 @@ impl<'a> OwnRecords<'a> {
     /// [`OwnRecords::include`] for an upload without a valid index. It may have been interrupted,
     /// or may have lost its index and hold the last valid copy of a batch.
     pub async fn include_parts(&mut self, name: SegmentName) -> Result<bool, StoreError> {
-        let index = self.rebuild_index(name).await?;
-        if self.include(&index).await? {
-            return Ok(true);
-        }
-        // The network corrupts too.
-        for _ in 1..READS_MAX {
-            if self.rebuild_index(name).await? != index {
-                return Err(StoreError::Failed(format!("two reads of {name} differ")));
-            }
-        }
-        Ok(false)
-    }
-
-    async fn rebuild_index(&self, name: SegmentName) -> Result<SegmentIndex, StoreError> {
-        let index = self.reindexer.index_of_parts(self.bucket, self.dir, name).await;
-        index.map_err(|_| StoreError::Failed(format!("the parts of {name} cannot be read")))
+        let index = self.reindexer.index_of_parts(self.bucket, self.dir, name).await?;
+        self.include(&index).await
     }
 
     /// Whether the batches at `offsets` have this CRC-32C. A batch in which the log start offset lies may

@@ -18,6 +18,7 @@ use crate::cache::Miss;
 use crate::limits::{BLOCK_BYTES, Throttle};
 use crate::salvage::Salvage;
 use crate::state::RemoteState;
+use crate::valid_read::READS_MAX;
 
 /// Rebuilds the indexes of a shard.
 pub(crate) struct Reindexer {
@@ -33,13 +34,28 @@ pub(crate) struct Reindexer {
 
 impl Reindexer {
     /// The index of a segment in a partition's `dir`, without its aborted transactions.
+    ///
+    /// It decides whether the segment is deleted or replaced. A response that is corrupted in
+    /// transit would hide batches, so all reads must agree.
     pub async fn index_of_parts(
         &self,
         bucket: &Bucket,
         dir: &str,
         name: SegmentName,
-    ) -> Result<SegmentIndex, Miss> {
-        self.read_segment((bucket, dir), name, &mut Outcomes::until(name.end_offset)).await
+    ) -> Result<SegmentIndex, StoreError> {
+        let read = async || {
+            let mut outcomes = Outcomes::until(name.end_offset);
+            let index = self.read_segment((bucket, dir), name, &mut outcomes).await;
+            index.map_err(|_| StoreError::Failed(format!("the parts of {name} cannot be read")))
+        };
+
+        let index = read().await?;
+        for _ in 1..READS_MAX {
+            if read().await? != index {
+                return Err(StoreError::Failed(format!("two reads of {name} differ")));
+            }
+        }
+        Ok(index)
     }
 
     /// Reads the segment, and then the log after it until the segment's transactions have ended.
@@ -108,3 +124,6 @@ impl Reindexer {
         Ok(rebuild.finish(outcomes))
     }
 }
+
+#[cfg(test)]
+mod tests;

@@ -159,8 +159,7 @@ impl Releaser {
         if !self.has_lost_records(partition, offsets).await? {
             return Ok(false);
         }
-        let index = self.reindexer.index_of_parts(bucket, dir, name).await;
-        let index = index.map_err(|_| StoreError::Failed(format!("{name} cannot be read")))?;
+        let index = self.reindexer.index_of_parts(bucket, dir, name).await?;
         Ok(index.lost().next().is_none())
     }
 
