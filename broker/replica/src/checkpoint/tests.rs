@@ -177,6 +177,13 @@ async fn offline_with_a_lost_run(bench: &Bench) -> Rc<Partition> {
     partition
 }
 
+async fn offline_after_skipping_a_lost_run(bench: &Bench) -> Rc<Partition> {
+    let partition = offline_with_a_lost_run(bench).await;
+    let _ = partition.state.borrow_mut().become_follower();
+    bench.shard.spills.skip_to(&bench.shard.maintenance.lock().await, &partition, 5);
+    partition
+}
+
 /// The end offset of the stray that a rebuild begins with after a restart, if there is one.
 async fn end_of_stray_after_a_restart(bench: &Bench, partition: &Rc<Partition>) -> Option<i64> {
     let spilled = partition.flush_log().synced_state();
@@ -196,24 +203,47 @@ async fn end_of_stray(bench: &Bench) -> Option<i64> {
 #[test]
 fn a_lost_run_that_an_offline_replica_has_skipped_is_kept_after_a_restart() {
     on_a_shard(|bench| async move {
-        let partition = offline_with_a_lost_run(&bench).await;
-        let _ = partition.state.borrow_mut().become_follower();
-        bench.shard.spills.skip_to(&bench.shard.maintenance.lock().await, &partition, 5);
+        let partition = offline_after_skipping_a_lost_run(&bench).await;
 
         assert_eq!(end_of_stray_after_a_restart(&bench, &partition).await, Some(2));
+    });
+}
+
+async fn end_of_stray_after_deleting(
+    bench: &Bench,
+    partition: &Rc<Partition>,
+    before: i64,
+) -> Option<i64> {
+    partition.delete_records(&Before(before));
+    OfflineLog::of(partition).unwrap().reopen().await.unwrap();
+    end_of_stray(bench).await
+}
+
+#[test]
+fn a_skipped_run_is_kept_if_only_earlier_records_are_deleted() {
+    on_a_shard(|bench| async move {
+        let partition = offline_after_skipping_a_lost_run(&bench).await;
+
+        assert_eq!(end_of_stray_after_deleting(&bench, &partition, 1).await, Some(2));
     });
 }
 
 #[test]
 fn a_skipped_run_is_not_kept_once_its_records_are_deleted() {
     on_a_shard(|bench| async move {
-        let partition = offline_with_a_lost_run(&bench).await;
-        let _ = partition.state.borrow_mut().become_follower();
-        bench.shard.spills.skip_to(&bench.shard.maintenance.lock().await, &partition, 5);
-        partition.delete_records(&Before(2));
+        let partition = offline_after_skipping_a_lost_run(&bench).await;
 
-        OfflineLog::of(&partition).unwrap().reopen().await.unwrap();
-        assert_eq!(end_of_stray(&bench).await, None);
+        assert_eq!(end_of_stray_after_deleting(&bench, &partition, 2).await, None);
+    });
+}
+
+#[test]
+fn a_lost_range_is_not_kept_once_its_records_are_deleted() {
+    on_a_shard(|bench| async move {
+        let partition = offline_after_skipping_a_lost_run(&bench).await;
+        partition.state.borrow_mut().add_lost((1, 2, 1).into());
+
+        assert_eq!(end_of_stray_after_deleting(&bench, &partition, 2).await, None);
     });
 }
 

@@ -90,13 +90,13 @@ impl OfflineLog {
     fn protect_lost_ranges(&self, spill: &Spill) {
         let (log, state) = (&self.partition.log, self.partition.state());
         if log.is_offline() {
-            // An unreadable sector must not block the rebuild if its batches are deleted, or a peer
-            // has sent them.
-            log.unprotect(0..state.log_start_offset());
+            // An unreadable sector must not block the rebuild if a peer has sent its batches, or
+            // they are deleted.
             log.unprotect(spill.log.log_start_offset()..spill.log.checkpointed_end());
             if !Mutant::ReopenTruncatesLostRange.is_on() {
                 state.lost_ranges().iter().for_each(|range| log.protect(range));
             }
+            log.unprotect(0..state.log_start_offset());
         }
     }
 

@@ -47,7 +47,7 @@ impl Log {
         self.inner.borrow().protected.clone()
     }
 
-    /// Withdraws [`Log::protect`] for offsets that the caller has stored elsewhere.
+    /// Withdraws [`Log::protect`] for offsets that are deleted, or stored elsewhere.
     pub fn unprotect(&self, offsets: std::ops::Range<i64>) {
         self.inner.borrow_mut().protected.remove(offsets);
     }
