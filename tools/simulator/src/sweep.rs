@@ -109,6 +109,8 @@ fn sweep_chosen(shape: Shape, stride: usize, is_chosen: fn(&Case) -> bool) {
     let history = History::write(shape);
     let cases = Vec::from_iter(cases_of(&history).into_iter().filter(is_chosen));
 
+    assert!(!cases.is_empty(), "no case is chosen");
+
     let mut failures = Vec::new();
     for case in cases.iter().step_by(stride) {
         let outcome = catch_unwind(AssertUnwindSafe(|| run(&history, case)));
@@ -128,7 +130,7 @@ fn a_corrupt_file_on_one_of_three_nodes_loses_nothing_while_another_lags() {
 /// The lagging node cannot copy past the sector, so the elected node never commits in its term. It
 /// serves as a follower outside the ISR, up to an old high watermark.
 #[test]
-fn a_consumer_that_reads_to_the_end_of_a_stalled_replica_gets_an_error_next() {
+fn a_stalled_replica_does_not_report_an_early_log_end() {
     sweep_chosen(Shape::Cluster, 1, hides_batch);
 }
 

@@ -95,7 +95,9 @@ impl PartitionReader {
             let cold = if has_cold_log { self.cold_reader.get() } else { None };
             let part = &cold.and_then(|cold| cold.skip_hole(part)).unwrap_or(*part);
 
-            let result = match self.read_part(partition, part, budget, limits).await {
+            let is_out_of_sync =
+                partition.as_ref().is_some_and(|it| self.is_out_of_sync(&it.state.borrow()));
+            let mut result = match self.read_part(partition, part, budget, limits).await {
                 Err(failed @ (ReadError::OutOfRange | ReadError::Corrupt)) => {
                     match self.cold_reader.get() {
                         Some(cold) => cold.read(part, budget, limits, failed),
@@ -105,7 +107,8 @@ impl PartitionReader {
                 result => result,
             };
 
-            if let Ok(read) = &result {
+            if let Ok(read) = &mut result {
+                read.is_out_of_sync = is_out_of_sync;
                 budget.spend(part.bytes_max.unwrap_or(0), read);
             }
             window.advance();
@@ -166,15 +169,14 @@ impl PartitionReader {
                 return Err(ReadError::NotLeader);
             }
             check_epochs(&state, part)?;
-            let is_out_of_sync = !state.leads() && self.is_out_of_sync(&state);
             if !state.leads() {
-                if self.would_hold_consumer(&state, part.offset, is_out_of_sync) {
+                if self.would_hold_consumer(&state, part.offset) {
                     return Err(ReadError::NotLeader);
                 }
                 self.raft.note_reader(state.group());
             }
 
-            let mut read = Read { is_out_of_sync, ..empty_read(&state) };
+            let mut read = empty_read(&state);
             let is_within = part.offset <= read.high_watermark;
             // A follower that lags cannot tell a divergence from epochs that it has yet to get.
             if !state.leads() && !is_within {
@@ -250,19 +252,19 @@ impl PartitionReader {
         Ok(read)
     }
 
+    /// Whether the replica is a follower outside the ISR.
     fn is_out_of_sync(&self, state: &PartitionState) -> bool {
+        if state.leads() {
+            return false;
+        }
+
         let image = self.images.borrow();
         image.groups.get(&state.group()).is_some_and(|it| !it.in_sync().contains(&image.node))
     }
 
     /// Whether a follower must send a consumer at `offset` elsewhere: it has no leader, or it has
     /// nothing more for the consumer and its leader does not count it as in sync.
-    fn would_hold_consumer(
-        &self,
-        state: &PartitionState,
-        offset: Offset,
-        is_out_of_sync: bool,
-    ) -> bool {
+    fn would_hold_consumer(&self, state: &PartitionState, offset: Offset) -> bool {
         // Beyond the high watermark, the fetch ends with an error of its own.
         let is_at_end = (state.last_stable_offset()..=state.high_watermark()).contains(&offset.0);
 
@@ -270,7 +272,7 @@ impl PartitionReader {
             return true;
         }
 
-        let is_stalled = is_at_end && is_out_of_sync;
+        let is_stalled = is_at_end && self.is_out_of_sync(state);
         if is_stalled && Mutant::LeaderlessReplicaServes.is_on() {
             return false;
         }
