@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use client::{Client, Partitions};
 
 use crate::drives::{command, drive};
-use crate::last_copies::{create_on, files, put_back, records_in, strays};
+use crate::last_copies::{create_on, files, put_back, records_in, records_in_strays, strays};
 use crate::node::place::{Place, create, places, read, start_all, voters, wait_in_sync, write};
 use crate::node::requests::{alter_topic, batch};
 use crate::node::segments::stored_bytes;
@@ -45,11 +45,11 @@ fn extend(dir: &Path, offset: i64) {
 /// Waits until these directories are renamed, and the node has deleted all but the `expected` strays.
 /// Checks the number of records in each.
 fn assert_kept(place: &Place, dirs: &[&PathBuf], expected: &[i64]) {
-    let kept = eventually("the redundant directories are deleted", || {
-        let kept = dirs.iter().all(|it| !it.exists()).then(|| strays(place))?;
-        (kept.len() == expected.len()).then_some(kept)
+    let counts = eventually("the redundant directories are deleted", || {
+        let counts = dirs.iter().all(|it| !it.exists()).then(|| records_in_strays(place))?;
+        (counts.len() == expected.len()).then_some(counts)
     });
-    assert_eq!(Vec::from_iter(kept.iter().map(|dir| records_in(dir))), expected);
+    assert_eq!(counts, expected);
 }
 
 #[test]

@@ -19,17 +19,22 @@ pub type Files = BTreeMap<PathBuf, Vec<u8>>;
 
 /// The files below `dir`, by their relative paths.
 pub fn files(dir: &Path) -> Files {
+    try_files(dir).unwrap()
+}
+
+fn try_files(dir: &Path) -> std::io::Result<Files> {
     let mut found = Files::new();
-    for entry in fs::read_dir(dir).unwrap().map(Result::unwrap) {
+    for entry in fs::read_dir(dir)? {
+        let entry = entry?;
         let name = PathBuf::from(entry.file_name());
-        match entry.file_type().unwrap().is_dir() {
-            true => {
-                found.extend(files(&entry.path()).into_iter().map(|it| (name.join(it.0), it.1)))
-            }
-            false => found.extend(fs::read(entry.path()).ok().map(|bytes| (name, bytes))),
+        if entry.file_type()?.is_dir() {
+            let nested = try_files(&entry.path())?;
+            found.extend(nested.into_iter().map(|(path, bytes)| (name.join(path), bytes)));
+        } else {
+            found.extend(fs::read(entry.path()).ok().map(|bytes| (name, bytes)));
         }
     }
-    found
+    Ok(found)
 }
 
 pub fn put_back(dir: &Path, snapshot: &Files) {
@@ -76,8 +81,21 @@ pub fn strays(place: &Place) -> Vec<PathBuf> {
     contents.filter(|it| it.kind == ContentKind::Stray).map(|it| it.path.into()).collect()
 }
 
+/// The records in each stray. The node may rename one at any time, when it has confirmed it.
+pub fn records_in_strays(place: &Place) -> Vec<i64> {
+    let count = |dir: &PathBuf| {
+        let found = try_files(dir).ok()?;
+        dir.exists().then(|| count_records(found))
+    };
+    eventually("strays that keep their names", || strays(place).iter().map(count).collect())
+}
+
 pub fn records_in(dir: &Path) -> i64 {
-    let segments = files(dir).into_iter().filter(|it| it.0.extension() == Some("log".as_ref()));
+    count_records(files(dir))
+}
+
+fn count_records(files: Files) -> i64 {
+    let segments = files.into_iter().filter(|it| it.0.extension() == Some("log".as_ref()));
     let count = |(_, bytes): (PathBuf, Vec<u8>)| -> i64 {
         let headers = record::batches(&bytes).map(|batch| batch.unwrap().header);
         headers.map(|it| it.next_offset() - it.base_offset).sum()
@@ -252,8 +270,7 @@ fn records_that_a_restored_wal_does_not_know_survive_a_crash_after_new_writes_at
     assert!(Node::run(command(place, "", "a")).stop().success());
     let _node = Node::run(command(place, "", "a"));
     assert_eq!(read(place, "t"), (0..1).chain(100..105).collect());
-    let counts: Vec<i64> = strays(place).iter().map(|dir| records_in(dir)).collect();
-    assert_eq!(counts, [3]);
+    assert_eq!(records_in_strays(place), [3]);
 }
 
 #[test]
@@ -272,8 +289,7 @@ fn records_that_only_the_wal_has_are_kept_when_the_metadata_alone_is_put_back() 
     assert!(Node::run(command(place, "", "a")).stop().success());
     let _node = Node::run(command(place, "", "a"));
     // The first shard's two partitions went with its stream.
-    let counts: Vec<i64> = strays(place).iter().map(|dir| records_in(dir)).collect();
-    assert_eq!(counts, [1, 1]);
+    assert_eq!(records_in_strays(place), [1, 1]);
 }
 
 #[test]
@@ -300,7 +316,7 @@ fn a_shorter_directory_of_another_history_on_another_drive_is_kept() {
     put_back(&leftover, &fork);
     let _node = Node::run(command(place, "", "ab"));
     eventually("the directory is renamed", || (!leftover.exists()).then_some(()));
-    assert_eq!(strays(place).iter().map(|dir| records_in(dir)).sum::<i64>(), 2);
+    assert_eq!(records_in_strays(place).iter().sum::<i64>(), 2);
 }
 
 #[test]
@@ -324,7 +340,7 @@ fn the_old_directory_of_a_move_is_kept_if_the_only_replica_has_become_corrupt() 
 
     let _node = Node::run(command(place, "", "ab"));
     eventually("the directory is renamed", || (!leftover.exists()).then_some(()));
-    assert_eq!(strays(place).iter().map(|dir| records_in(dir)).sum::<i64>(), 2);
+    assert_eq!(records_in_strays(place).iter().sum::<i64>(), 2);
 }
 
 #[test]
