@@ -8,6 +8,7 @@ use client::Assigned;
 use protocol::ErrorCode;
 
 use crate::corruption::{dir, fill};
+use crate::last_copies::is_confirmed;
 use crate::node::cluster::{Cluster, NODES};
 use crate::node::eventually;
 use crate::node::requests::{TOPIC, alter};
@@ -35,8 +36,7 @@ fn strays(cluster: &Cluster, node: usize) -> Vec<PathBuf> {
 /// Waits until the node has this first segment in a stray that only an operator deletes.
 fn wait_kept(cluster: &Cluster, node: usize, segment: &[u8]) {
     let kept = testkit::poll(KEPT_WAIT_MAX, || {
-        let is_confirmed = |dir: &PathBuf| !dir.to_string_lossy().contains("-unconfirmed-");
-        let stray = strays(cluster, node).into_iter().find(is_confirmed)?;
+        let stray = strays(cluster, node).into_iter().find(|it| is_confirmed(it))?;
         (fs::read(segment_files(&stray).first()?).ok()? == segment).then_some(())
     });
     assert!(kept.is_some(), "node {node} has only {:?}", strays(cluster, node));

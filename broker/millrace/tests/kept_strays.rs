@@ -6,7 +6,9 @@ use std::path::{Path, PathBuf};
 use client::{Client, Partitions};
 
 use crate::drives::{command, drive};
-use crate::last_copies::{create_on, files, put_back, records_in, records_in_strays, strays};
+use crate::last_copies::{
+    create_on, files, is_confirmed, put_back, records_in, records_in_strays, strays,
+};
 use crate::node::place::{Place, create, places, read, start_all, voters, wait_in_sync, write};
 use crate::node::requests::{alter_topic, batch};
 use crate::node::segments::stored_bytes;
@@ -45,11 +47,12 @@ fn extend(dir: &Path, offset: i64) {
 /// Waits until these directories are renamed, and the node has deleted all but the `expected` strays.
 /// Checks the number of records in each.
 fn assert_kept(place: &Place, dirs: &[&PathBuf], expected: &[i64]) {
-    let counts = eventually("the redundant directories are deleted", || {
-        let counts = dirs.iter().all(|it| !it.exists()).then(|| records_in_strays(place))?;
-        (counts.len() == expected.len()).then_some(counts)
+    eventually("the redundant directories are deleted", || {
+        let are_renamed = dirs.iter().all(|it| !it.exists());
+        (are_renamed && strays(place).len() == expected.len()).then_some(())
     });
-    assert_eq!(counts, expected);
+    // Not counted earlier, because a redundant directory may hold invalid bytes.
+    assert_eq!(records_in_strays(place), expected);
 }
 
 #[test]
@@ -144,7 +147,7 @@ fn three_batches(all: &[Place], topic: &str) -> Vec<u8> {
 fn confirmed_of(place: &Place, dirs: &[PathBuf]) -> Vec<Vec<u8>> {
     let kept = eventually("all are examined", || {
         let kept = dirs.iter().all(|it| !it.exists()).then(|| strays(place))?;
-        kept.iter().all(|it| !it.to_string_lossy().contains("unconfirmed")).then_some(kept)
+        kept.iter().all(|it| is_confirmed(it)).then_some(kept)
     });
     let mut kept = Vec::from_iter(kept.iter().map(|dir| stored_bytes(dir)));
     kept.sort();
@@ -329,8 +332,7 @@ fn newer_records_are_kept_when_the_wals_of_all_replicas_are_put_back() {
         for place in &trio.all {
             eventually("a confirmed stray", || {
                 let [stray] = <[PathBuf; 1]>::try_from(strays(place)).ok()?;
-                let is_confirmed = !stray.to_string_lossy().contains("-unconfirmed-");
-                is_confirmed.then_some(())
+                is_confirmed(&stray).then_some(())
             });
         }
     });

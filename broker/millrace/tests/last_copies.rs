@@ -81,6 +81,11 @@ pub fn strays(place: &Place) -> Vec<PathBuf> {
     contents.filter(|it| it.kind == ContentKind::Stray).map(|it| it.path.into()).collect()
 }
 
+/// Whether a stray has its final name, under which only an operator deletes it.
+pub fn is_confirmed(stray: &Path) -> bool {
+    !stray.to_string_lossy().ends_with("-unconfirmed-stray")
+}
+
 /// The records in each stray. The node may rename one at any time, when it has confirmed it.
 pub fn records_in_strays(place: &Place) -> Vec<i64> {
     let count = |dir: &PathBuf| {
@@ -230,7 +235,9 @@ fn records_that_a_restored_wal_does_not_know_are_kept_until_an_operator_deletes_
     assert!(node.stop().success());
     let _node = Node::run(command(place, "", "a"));
     assert_eq!(read(place, "t"), (0..5).chain([100]).collect());
-    let kept = strays(place);
+    let kept = eventually("the strays are confirmed", || {
+        Some(strays(place)).filter(|kept| kept.iter().all(|it| is_confirmed(it)))
+    });
     let continued = records_in(&drive(place, 'a').join("t-0")) - 1;
     let counts: Vec<i64> = kept.iter().map(|dir| records_in(dir)).collect();
     assert_eq!(counts, [stored[0], stored[1] - continued]);
