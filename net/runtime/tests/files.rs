@@ -244,6 +244,31 @@ fn a_dropped_write_future_does_no_harm() {
 
 #[cfg(not(simulation))]
 #[test]
+fn a_directory_that_is_renamed_during_a_listing_is_not_left_out() {
+    block_on(async {
+        let dir = Dir::new().await;
+        std::fs::create_dir(dir.join("stray-0")).unwrap();
+        for nth in 0..20 {
+            std::fs::write(dir.join(&format!("file-{nth}")), "").unwrap();
+        }
+
+        let parent = dir.path().to_owned();
+        let renamer = std::thread::spawn(move || {
+            let name = |nth: u32| parent.join(format!("stray-{nth}"));
+            (0..20_000).for_each(|nth| std::fs::rename(name(nth), name(nth + 1)).unwrap());
+        });
+        let mut is_renaming = true;
+        while is_renaming {
+            let listed = fs::read_dir(dir.path()).await.unwrap();
+            assert!(listed.iter().any(|entry| entry.is_dir), "{listed:?}");
+            is_renaming = !renamer.is_finished();
+        }
+        renamer.join().unwrap();
+    });
+}
+
+#[cfg(not(simulation))]
+#[test]
 fn thousands_of_files_can_be_opened_and_closed_without_leaking_descriptors() {
     block_on(async {
         let dir = Dir::new().await;

@@ -117,15 +117,21 @@ pub async fn read_dir(path: &Path) -> io::Result<Vec<DirEntry>> {
         let mut entries = Vec::new();
         for entry in std::fs::read_dir(path)? {
             let entry = entry?;
-            let metadata = match entry.metadata() {
-                // Removed since it was listed.
-                Err(e) if e.kind() == io::ErrorKind::NotFound => continue,
-                metadata => metadata?,
-            };
             let name = entry.file_name().into_string().map_err(|name| {
                 let message = format!("the name {name:?} is not UTF-8");
                 io::Error::new(io::ErrorKind::InvalidData, message)
             })?;
+
+            let metadata = match entry.metadata() {
+                // Removed or renamed since it was listed. A renamed directory must not seem gone.
+                Err(e) if e.kind() == io::ErrorKind::NotFound => {
+                    if entry.file_type().is_ok_and(|it| it.is_dir()) {
+                        entries.push(DirEntry { name, is_dir: true, len: 0, modified_ms: 0 });
+                    }
+                    continue;
+                }
+                metadata => metadata?,
+            };
             entries.push(DirEntry {
                 name,
                 is_dir: metadata.is_dir(),
