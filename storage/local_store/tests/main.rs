@@ -12,6 +12,8 @@ mod erasure;
 mod idle_files;
 mod kafka_files;
 mod log_model;
+#[cfg(simulation)]
+mod lost_batches;
 mod misread_length;
 mod model;
 mod read_cache;

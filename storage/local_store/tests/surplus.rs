@@ -16,7 +16,7 @@ use crate::transactions::Writer;
 const LARGE_BYTES: usize = 5_000;
 
 /// The base offsets of the batches with records in the strays below `parent`.
-async fn kept_offsets(parent: &Path) -> Vec<i64> {
+pub async fn kept_offsets(parent: &Path) -> Vec<i64> {
     let mut offsets = Vec::new();
     for entry in fs::read_dir(parent).await.unwrap() {
         if entry.name.ends_with(STRAY_DIR_SUFFIX) {

@@ -12,7 +12,7 @@ use bytes::Bytes;
 use record::BatchHeader;
 use runtime::{Mutant, fs};
 
-use super::batch_search::BatchSearch;
+use super::batch_search::{BatchSearch, FoundBatch};
 use super::corruption::read_small;
 use super::dir_batches::{scan, segments_in};
 use super::error::LogError;
@@ -72,7 +72,7 @@ pub(super) async fn keep_protected(log: &Log, listing: &Listing<'_>) -> Result<(
         let stray = path_with_id(&dir.with_file_name(name), id, UNCONFIRMED_DIR_SUFFIX);
         let offsets = state.end_offset..wanted.end_offset();
         let search = BatchSearch::new(scan(&dir, base, position).await?, offsets);
-        save(log, search, &wanted, &stray).await?;
+        save(log, search, wanted, &stray).await?;
     }
     log.inner.borrow_mut().protected = LostRanges::default();
     Ok(())
@@ -81,13 +81,13 @@ pub(super) async fn keep_protected(log: &Log, listing: &Listing<'_>) -> Result<(
 async fn save(
     log: &Log,
     mut search: BatchSearch,
-    wanted: &LostRanges,
+    mut wanted: LostRanges,
     stray: &Path,
 ) -> Result<(), LogError> {
     let (store, finished) = (&log.dir.store, stray.join(PARTITION_METADATA));
     let _incomplete = store.setting_aside.clone();
     if !fs::exists(&finished).await.map_err(LogError::io("stat", &finished))? {
-        let mut chunk = next_chunk(&mut search, wanted).await?;
+        let mut chunk = next_chunk(&mut search, &mut wanted).await?;
         if chunk.is_empty() {
             return Ok(());
         }
@@ -96,7 +96,7 @@ async fn save(
             let path = segment_path(stray, first.base_offset, FileKind::Log);
             let bytes = Vec::from_iter(chunk.iter().map(|(_, batch)| &batch[..])).concat();
             fs::write_atomic(&path, &bytes).await.map_err(LogError::io("write", &path))?;
-            chunk = next_chunk(&mut search, wanted).await?;
+            chunk = next_chunk(&mut search, &mut wanted).await?;
         }
     }
     // An earlier attempt may have ended before the stray's name was durable.
@@ -125,20 +125,9 @@ pub async fn lost_batches_in(dir: &Path, range: LostRange) -> Result<FoundBatche
 /// The first batches of `range` in one segment. Bytes that cannot be searched end the chunk, and are
 /// an error if they may hold its first batch.
 async fn first_chunk(mut search: BatchSearch, range: LostRange) -> Result<FoundBatches, LogError> {
-    let wanted = LostRanges::from_iter([range]);
-    let is_wanted = |batch: &BatchHeader| is_in_ranges(batch, &wanted);
-    let first = match search.next(&is_wanted).await {
-        Err(error) if error.is_corruption() => {
-            let later = search.next_readable(&is_wanted).await?;
-            Some(later.filter(|it| it.header.base_offset <= range.base_offset).ok_or(error)?)
-        }
-        first => first?,
-    };
-    let Some(first) = first else { return Ok(Vec::new()) };
-
-    let mut chunk = vec![(first.header, first.bytes)];
-    match extend_chunk(&mut chunk, &mut search, &wanted).await {
-        Err(error) if !error.is_corruption() => Err(error),
+    let (mut chunk, mut wanted) = (Vec::new(), LostRanges::from_iter([range]));
+    match extend_chunk(&mut chunk, &mut search, &mut wanted).await {
+        Err(error) if chunk.is_empty() || !error.is_corruption() => Err(error),
         Ok(()) | Err(_) => Ok(chunk),
     }
 }
@@ -146,26 +135,44 @@ async fn first_chunk(mut search: BatchSearch, range: LostRange) -> Result<FoundB
 /// Empty at the end of the search.
 async fn next_chunk(
     search: &mut BatchSearch,
-    wanted: &LostRanges,
+    wanted: &mut LostRanges,
 ) -> Result<FoundBatches, LogError> {
     let mut chunk = Vec::new();
     extend_chunk(&mut chunk, search, wanted).await?;
     Ok(chunk)
 }
 
+/// Removes the offsets that the search has passed from `wanted`.
 async fn extend_chunk(
     chunk: &mut FoundBatches,
     search: &mut BatchSearch,
-    wanted: &LostRanges,
+    wanted: &mut LostRanges,
 ) -> Result<(), LogError> {
-    let mut bytes: usize = chunk.iter().map(|(header, _)| header.size).sum();
+    let mut bytes = 0;
     while bytes < CHUNK_BYTES
-        && let Some(found) = search.next(&|batch| is_in_ranges(batch, wanted)).await?
+        && let Some(found) = next_batch(search, wanted).await?
     {
+        wanted.remove(0..found.header.next_offset());
         bytes += found.header.size;
         chunk.push((found.header, found.bytes));
     }
     Ok(())
+}
+
+/// Bytes that cannot be searched are an error only if they may hold the first `wanted` offset.
+async fn next_batch(
+    search: &mut BatchSearch,
+    wanted: &LostRanges,
+) -> Result<Option<FoundBatch>, LogError> {
+    let Some(first) = wanted.iter().next() else { return Ok(None) };
+    let is_wanted = |batch: &BatchHeader| is_in_ranges(batch, wanted);
+    match search.next(&is_wanted).await {
+        Err(error) if error.is_corruption() => {
+            let later = search.next_readable(&is_wanted).await?;
+            later.filter(|it| it.header.base_offset <= first.base_offset).ok_or(error).map(Some)
+        }
+        found => found,
+    }
 }
 
 fn is_in_ranges(batch: &BatchHeader, ranges: &LostRanges) -> bool {
