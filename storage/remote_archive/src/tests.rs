@@ -12,6 +12,7 @@ use crate::{Archive, ArchiveError, RestoredGroups};
 
 mod earlier_states;
 mod forks;
+mod in_transit;
 
 const TOPIC: TopicId = [1; 16];
 

@@ -19,6 +19,8 @@ use crate::pieces::{Piece, Pieces};
 
 /// The size of the blocks of a rebuilt index.
 const BLOCK_BYTES: usize = 1 << 20;
+/// The reads that must agree on a loss. Two may get the same flipped bit by chance.
+const READS_OF_A_LOSS: usize = 3;
 
 /// The sizes of objects, by key.
 pub(crate) type Sizes = BTreeMap<String, u64>;
@@ -146,7 +148,28 @@ pub(crate) fn sizes_below(store: &dyn ObjectStore, dir: &str) -> Result<Sizes, A
 }
 
 /// The index according to the segment's own parts. Transactions that go on are undecided.
+///
+/// A response that is corrupted in transit must not make a whole upload pass for an interrupted one.
 fn rebuild(
+    store: &dyn ObjectStore,
+    dir: &str,
+    name: SegmentName,
+) -> Result<SegmentIndex, ArchiveError> {
+    let index = index_of_parts(store, dir, name)?;
+    if index.lost().next().is_none() {
+        return Ok(index);
+    }
+
+    for _ in 1..READS_OF_A_LOSS {
+        if index_of_parts(store, dir, name)? != index {
+            let source = StoreError::Failed("two reads of its parts differ".to_owned());
+            return Err(ArchiveError::Store { key: name.dir(dir), source });
+        }
+    }
+    Ok(index)
+}
+
+fn index_of_parts(
     store: &dyn ObjectStore,
     dir: &str,
     name: SegmentName,
