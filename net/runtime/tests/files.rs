@@ -244,6 +244,7 @@ fn a_dropped_write_future_does_no_harm() {
 
 #[cfg(not(simulation))]
 #[test]
+#[allow(clippy::disallowed_methods, reason = "another thread renames during the listing")]
 fn a_directory_that_is_renamed_during_a_listing_is_not_left_out() {
     block_on(async {
         let dir = Dir::new().await;
