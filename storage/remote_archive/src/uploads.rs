@@ -155,13 +155,15 @@ fn rebuild(
     dir: &str,
     name: SegmentName,
 ) -> Result<SegmentIndex, ArchiveError> {
-    let index = index_of_parts(store, dir, name)?;
+    // Listed once, because an upload in progress grows.
+    let numbers = part_numbers(&list(store, &name.dir(dir))?);
+    let index = index_of_parts(store, dir, name, &numbers)?;
     if index.lost().next().is_none() {
         return Ok(index);
     }
 
     for _ in 1..READS_OF_A_LOSS {
-        if index_of_parts(store, dir, name)? != index {
+        if index_of_parts(store, dir, name, &numbers)? != index {
             let source = StoreError::Failed("two reads of its parts differ".to_owned());
             return Err(ArchiveError::Store { key: name.dir(dir), source });
         }
@@ -173,10 +175,11 @@ fn index_of_parts(
     store: &dyn ObjectStore,
     dir: &str,
     name: SegmentName,
+    numbers: &[u32],
 ) -> Result<SegmentIndex, ArchiveError> {
     let mut rebuild = IndexRebuild::new(name, BLOCK_BYTES);
     let mut outcomes = Outcomes::until(name.end_offset);
-    for number in part_numbers(&list(store, &name.dir(dir))?) {
+    for &number in numbers {
         let key = name.part_key(dir, number);
         let mut part = Part::new(number, wait(&key, store.get(&key, None))?);
         while rebuild.step(&mut part, &mut outcomes) {}
