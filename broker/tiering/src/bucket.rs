@@ -21,7 +21,6 @@ use runtime::Mutant;
 use runtime::time::{Instant, timeout};
 
 use crate::store::Store;
-use crate::valid_read::read_until_valid;
 
 /// A request that takes longer is reported while it is still running.
 const SLOW_AFTER: Duration = Duration::from_secs(5);
@@ -206,7 +205,7 @@ impl Bucket {
         range: Option<Range<u64>>,
         decode: impl Fn(Bytes) -> Option<T>,
     ) -> Result<Option<T>, StoreError> {
-        read_until_valid(key, || self.get(key, range.clone()), decode).await
+        remote_log::read_until_valid(key, || self.get(key, range.clone()), decode).await
     }
 
     /// [`Bucket::read_valid`] for the index of a segment in a partition's `dir`.

@@ -80,7 +80,6 @@ mod state;
 mod store;
 mod triage;
 mod upload;
-mod valid_read;
 mod window;
 
 pub use backup::{AuditRequest, BackupStatus, Destination, backup_statuses, request_uploads};

@@ -8,6 +8,7 @@ use std::rc::Rc;
 use context::{Images, MemoryShare, ShardContext};
 use remote_log::{
     IndexRebuild, Outcomes, Part, SegmentIndex, SegmentName, StoreError, part_numbers,
+    read_repeatedly,
 };
 use replica::Partition;
 use runtime::sync::Semaphore;
@@ -18,7 +19,6 @@ use crate::cache::Miss;
 use crate::limits::{BLOCK_BYTES, Throttle};
 use crate::salvage::Salvage;
 use crate::state::RemoteState;
-use crate::valid_read::READS_MAX;
 
 /// Rebuilds the indexes of a shard.
 pub(crate) struct Reindexer {
@@ -49,13 +49,7 @@ impl Reindexer {
             index.map_err(|_| StoreError::Failed(format!("the parts of {name} cannot be read")))
         };
 
-        let index = read().await?;
-        for _ in 1..READS_MAX {
-            if read().await? != index {
-                return Err(StoreError::Failed(format!("two reads of {name} differ")));
-            }
-        }
-        Ok(index)
+        read_repeatedly(&name.dir(dir), read).await
     }
 
     /// Reads the segment, and then the log after it until the segment's transactions have ended.

@@ -69,7 +69,7 @@ impl Archive {
             Some((name, it)) => {
                 (TopicCatalog { written_ms: name.time_ms, ..it.catalog.clone() }, true)
             }
-            None => decode(&key, store.get(&key, None), |bytes| TopicCatalog::decode(&bytes))?,
+            None => decode(&*store, &key, |bytes| TopicCatalog::decode(&bytes))?,
         };
         Ok(Archive {
             store,
@@ -119,7 +119,7 @@ impl Archive {
         for id in ids.filter(|id| !known.contains(id)) {
             let key = layout.saved_topic(id);
             let parse = |bytes: Bytes| decode_object::<CatalogTopic>(&bytes);
-            match decode(&key, self.store.get(&key, None), parse) {
+            match decode(&*self.store, &key, parse) {
                 Ok(mut topic) => {
                     if self.catalog.topics.iter().any(|other| other.name == topic.name) {
                         topic.name = format!("{}.{:032x}", topic.name, u128::from_be_bytes(id));
@@ -191,7 +191,7 @@ impl Archive {
         &self,
     ) -> Result<Option<(ClusterCatalog, Option<ClusterCatalog>)>, ArchiveError> {
         let key = Layout(&self.directory).cluster_catalog();
-        match decode(&key, self.store.get(&key, None), |bytes| ClusterCatalog::decode(&bytes)) {
+        match decode(&*self.store, &key, |bytes| ClusterCatalog::decode(&bytes)) {
             Err(ArchiveError::Store { source: StoreError::NotFound, .. }) if !self.had_settings => {
                 Ok(None)
             }
@@ -202,7 +202,7 @@ impl Archive {
     /// For each topic that was deleted before its last uploads were complete, a sentence on the loss.
     pub fn deletion_losses(&self) -> Result<BTreeMap<TopicId, String>, ArchiveError> {
         let key = Layout(&self.directory).deletion_losses();
-        match decode(&key, self.store.get(&key, None), |bytes| decode_object(&bytes)) {
+        match decode(&*self.store, &key, |bytes| decode_object(&bytes)) {
             Err(ArchiveError::Store { source: StoreError::NotFound, .. }) => Ok(BTreeMap::new()),
             Err(error) => {
                 self.skip("the losses of deletions".to_owned(), error).map(|()| BTreeMap::new())
@@ -214,7 +214,7 @@ impl Archive {
     /// The settings of a node's file. No record depends on them, so a lost object counts as absent.
     pub fn node_catalog(&self) -> Result<Option<remote_log::NodeCatalog>, ArchiveError> {
         let key = Layout(&self.directory).node_catalog();
-        match decode(&key, self.store.get(&key, None), |bytes| decode_object(&bytes)) {
+        match decode(&*self.store, &key, |bytes| decode_object(&bytes)) {
             Err(error) if error.is_data_loss() => Ok(None),
             read => read.map(Some),
         }
@@ -441,8 +441,8 @@ impl Archive {
     ) -> Result<Vec<T>, ArchiveError> {
         let keys = list(&*self.store, dir)?.into_iter().map(|name| format!("{dir}/{name}"));
         let mut objects = Vec::new();
-        for (key, response) in get_all(&*self.store, &keys.collect::<Vec<_>>()) {
-            match decode(key, response, |bytes| parse(&bytes)) {
+        for read in get_all(&*self.store, &keys.collect::<Vec<_>>()) {
+            match read.decode(|bytes| parse(&bytes)) {
                 Ok(object) => objects.push(object),
                 Err(error) => self.skip("a catalog of offsets".to_owned(), error)?,
             }

@@ -59,7 +59,7 @@ impl Backup {
         let (mut indexed_end, mut note) = (0, BackupNote::default());
         for &segment in &segments {
             let key = segment.index_key(&dir);
-            match decode(&key, store.get(&key, None), |bytes| BackupNote::decode(&bytes, segment)) {
+            match decode(store, &key, |bytes| BackupNote::decode(&bytes, segment)) {
                 Ok(found) => {
                     (indexed_end, note) = (segment.end_offset, found);
                     break;

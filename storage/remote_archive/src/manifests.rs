@@ -29,11 +29,10 @@ impl Manifests {
         directory: &str,
     ) -> Result<Manifests, ArchiveError> {
         let (key, dir) = (Layout(directory).newest_manifest(), Layout(directory).manifests());
-        let announced =
-            match decode(&key, store.get(&key, None), |it| decode_object::<ManifestName>(&it)) {
-                Err(error) if error.is_data_loss() => None,
-                read => Some(read?),
-            };
+        let announced = match decode(&*store, &key, |it| decode_object::<ManifestName>(&it)) {
+            Err(error) if error.is_data_loss() => None,
+            read => Some(read?),
+        };
         let listing = ManifestListing::parse(&wait(&dir, store.list_objects(&dir))?);
         let mut names = listing.names().to_vec();
         names.extend(announced.filter(|it| Some(it) > names.last()));
@@ -53,7 +52,7 @@ impl Manifests {
 
     fn fetch(&self, name: ManifestName) -> Result<Manifest, ArchiveError> {
         let key = name.key(Layout(&self.directory));
-        decode(&key, self.store.get(&key, None), |bytes| Manifest::decode(&bytes))
+        decode(&*self.store, &key, |bytes| Manifest::decode(&bytes))
     }
 
     /// The restore points of all histories, oldest first.

@@ -1,11 +1,13 @@
 //! Waits for the responses of an object store, and names the object in its errors.
 
+use std::cell::Cell;
+use std::ops::Range;
 use std::sync::Arc;
 use std::task::{Context, Poll, Wake, Waker};
 use std::thread::Thread;
 
 use bytes::Bytes;
-use remote_log::{CorruptObject, ObjectStore, Response, StoreError};
+use remote_log::{CorruptObject, ObjectStore, Response, StoreError, read_until_valid};
 
 /// Small objects that are requested at a time.
 const READS_MAX: usize = 16;
@@ -100,20 +102,56 @@ pub(crate) fn list(store: &dyn ObjectStore, dir: &str) -> Result<Vec<String>, Ar
     wait(&format!("{dir}/"), store.list(dir))
 }
 
-/// Waits for the response to a read of `key`, and parses it.
-pub(crate) fn decode<T>(
-    key: &str,
+/// A read that has been requested.
+pub(crate) struct Read<'a> {
+    store: &'a dyn ObjectStore,
+    key: String,
+    range: Option<Range<u64>>,
     response: Response<Bytes>,
-    parse: impl FnOnce(Bytes) -> Result<T, CorruptObject>,
+}
+
+impl<'a> Read<'a> {
+    pub fn request(store: &'a dyn ObjectStore, key: &str, range: Option<Range<u64>>) -> Self {
+        let response = store.get(key, range.clone());
+        Read { store, key: key.to_owned(), range, response }
+    }
+
+    /// Waits for the response, and parses it. Invalid bytes are read again before they count as a loss.
+    pub fn decode<T>(
+        self,
+        parse: impl Fn(Bytes) -> Result<T, CorruptObject>,
+    ) -> Result<T, ArchiveError> {
+        let Read { store, key, range, response } = self;
+        let requested = Cell::new(Some(response));
+        let read = || requested.take().unwrap_or_else(|| store.get(&key, range.clone()));
+
+        let corruption = Cell::new(None);
+        let decode = |bytes| parse(bytes).map_err(|error| corruption.set(Some(error))).ok();
+        let decoded = block_on(read_until_valid(&key, read, decode));
+
+        match (decoded, corruption.take()) {
+            (Ok(Some(value)), _) => Ok(value),
+            (Ok(None), Some(source)) => Err(ArchiveError::Corrupt { key, source }),
+            (Ok(None), None) => Err(ArchiveError::Store { key, source: StoreError::NotFound }),
+            (Err(source), _) => Err(ArchiveError::Store { key, source }),
+        }
+    }
+}
+
+/// Reads a whole object, and parses it.
+pub(crate) fn decode<T>(
+    store: &dyn ObjectStore,
+    key: &str,
+    parse: impl Fn(Bytes) -> Result<T, CorruptObject>,
 ) -> Result<T, ArchiveError> {
-    parse(wait(key, response)?).map_err(|source| ArchiveError::Corrupt { key: key.into(), source })
+    Read::request(store, key, None).decode(parse)
 }
 
 /// Requests small objects, a few ahead of the caller.
 pub(crate) fn get_all<'a>(
     store: &'a dyn ObjectStore,
     keys: &'a [String],
-) -> impl Iterator<Item = (&'a str, Response<Bytes>)> {
-    let get = move |key: &'a String| (key.as_str(), store.get(key, None));
-    keys.chunks(READS_MAX).flat_map(move |keys| keys.iter().map(get).collect::<Vec<_>>())
+) -> impl Iterator<Item = Read<'a>> {
+    let request = move |key: &String| Read::request(store, key, None);
+    keys.chunks(READS_MAX).flat_map(move |keys| Vec::from_iter(keys.iter().map(request)))
 }

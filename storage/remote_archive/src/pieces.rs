@@ -6,10 +6,10 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use record::BatchHeader;
-use remote_log::{Aborted, CorruptObject, ObjectStore, Response, SegmentIndex};
+use remote_log::{Aborted, CorruptObject, ObjectStore, SegmentIndex};
 
 use crate::chain::{Chain, Run};
-use crate::objects::{ArchiveError, decode};
+use crate::objects::{ArchiveError, Read, decode};
 
 /// Blocks that are requested ahead of the reader.
 const BLOCKS_AHEAD_MAX: usize = 8;
@@ -59,7 +59,7 @@ pub(crate) struct Pieces<'a> {
     end_offset: i64,
     /// The blocks that are not requested yet.
     wanted: VecDeque<Wanted>,
-    requested: VecDeque<(Wanted, Response<Bytes>)>,
+    requested: VecDeque<(Wanted, Read<'a>)>,
     /// The current block, with its unread batches.
     current: Option<(Wanted, Bytes)>,
     offset: i64,
@@ -89,9 +89,9 @@ impl<'a> Pieces<'a> {
             if next > self.offset {
                 return Ok(Some(self.lose_until(next, None)));
             }
-            let Some((wanted, response)) = self.requested.pop_front() else { return Ok(None) };
+            let Some((wanted, read)) = self.requested.pop_front() else { return Ok(None) };
             let block = wanted.index.blocks[wanted.nth];
-            match decode(&wanted.key, response, |bytes| block.verify(&bytes).map(|()| bytes)) {
+            match read.decode(|bytes| block.verify(&bytes).map(|()| bytes)) {
                 Ok(bytes) => self.current = Some((wanted, bytes)),
                 Err(error) if error.is_data_loss() => {
                     return Ok(Some(self.lose_until(wanted.offsets.end, Some(error))));
@@ -124,8 +124,8 @@ impl<'a> Pieces<'a> {
         while self.requested.len() < BLOCKS_AHEAD_MAX {
             if let Some(wanted) = self.wanted.pop_front() {
                 let range = wanted.index.blocks[wanted.nth].range();
-                let response = self.store.get(&wanted.key, Some(range));
-                self.requested.push_back((wanted, response));
+                let read = Read::request(self.store, &wanted.key, Some(range));
+                self.requested.push_back((wanted, read));
                 continue;
             }
             let Some(run) = self.runs.split_off_first() else { break };
@@ -150,5 +150,5 @@ pub(crate) fn index_of(
     }
     let key = run.name.index_key(&run.dir);
     let parse = |bytes: Bytes| SegmentIndex::decode(&bytes, run.name).map(Arc::new);
-    decode(&key, store.get(&key, None), parse)
+    decode(store, &key, parse)
 }

@@ -5,7 +5,8 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use remote_log::{
-    CheckedPoint, Holdings, Layout, Manifest, ManifestName, PointStore, StoreError, check_points,
+    CheckedPoint, Holdings, Layout, Manifest, ManifestName, PointStore, check_points,
+    read_until_valid,
 };
 
 use crate::manifests::Manifests;
@@ -42,10 +43,8 @@ impl PointStore for Reads<'_> {
         range: Option<Range<u64>>,
         decode: impl Fn(Bytes) -> Option<T>,
     ) -> Result<Option<T>, ArchiveError> {
-        match self.0.store.get(key, range).await {
-            Err(StoreError::NotFound) => Ok(None),
-            Err(source) => Err(ArchiveError::Store { key: key.to_owned(), source }),
-            Ok(bytes) => Ok(decode(bytes)),
-        }
+        let read = || self.0.store.get(key, range.clone());
+        let decoded = read_until_valid(key, read, decode).await;
+        decoded.map_err(|source| ArchiveError::Store { key: key.to_owned(), source })
     }
 }

@@ -132,20 +132,28 @@ impl Bucket {
         bucket
     }
 
-    /// Continues the restore that has copied `target`. Returns what it skipped.
     fn restore(&self, target: &mut Vec<Bytes>, allows_loss: bool) -> Result<String, ArchiveError> {
-        let mut archive = Archive::open(Arc::new(self.clone()), "c")?;
-        if allows_loss {
-            archive.allow_data_loss();
-        }
-        let partitions = archive.partitions(&archive.catalog.topics[0], &BTreeMap::new())?;
-        let end = target.last().map_or(0, |last| BatchHeader::parse(last).unwrap().next_offset());
-        let mut reader = archive.read(&partitions[0], end);
-        while let Some(batch) = reader.next_batch()? {
-            target.push(batch);
-        }
-        Ok(archive.take_skipped().join("\n"))
+        restore(Arc::new(self.clone()), target, allows_loss)
     }
+}
+
+/// Continues the restore that has copied `target`. Returns what it skipped.
+fn restore(
+    store: Arc<dyn ObjectStore>,
+    target: &mut Vec<Bytes>,
+    allows_loss: bool,
+) -> Result<String, ArchiveError> {
+    let mut archive = Archive::open(store, "c")?;
+    if allows_loss {
+        archive.allow_data_loss();
+    }
+    let partitions = archive.partitions(&archive.catalog.topics[0], &BTreeMap::new())?;
+    let end = target.last().map_or(0, |last| BatchHeader::parse(last).unwrap().next_offset());
+    let mut reader = archive.read(&partitions[0], end);
+    while let Some(batch) = reader.next_batch()? {
+        target.push(batch);
+    }
+    Ok(archive.take_skipped().join("\n"))
 }
 
 const LOG: &str = "ab.c|a1B.|aCb|cA23|abcB|1C.";

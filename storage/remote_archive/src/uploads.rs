@@ -9,18 +9,16 @@ use std::sync::Arc;
 
 use remote_log::{
     Aborted, BackupNote, IndexRebuild, ObjectStore, Outcomes, Part, SegmentIndex, SegmentName,
-    StoreError, part_numbers,
+    StoreError, part_numbers, read_repeatedly,
 };
 use runtime::Mutant;
 
 use crate::chain::{Chain, Run};
-use crate::objects::{ArchiveError, decode, get_all, list, wait};
+use crate::objects::{ArchiveError, block_on, get_all, list, wait};
 use crate::pieces::{Piece, Pieces};
 
 /// The size of the blocks of a rebuilt index.
 const BLOCK_BYTES: usize = 1 << 20;
-/// The reads that must agree on a loss. Two may get the same flipped bit by chance.
-const READS_OF_A_LOSS: usize = 3;
 
 /// The sizes of objects, by key.
 pub(crate) type Sizes = BTreeMap<String, u64>;
@@ -74,8 +72,8 @@ impl Uploads {
         let (mut runs, mut unindexed, mut summaries) = (Vec::new(), Vec::new(), BTreeMap::new());
         let (overlapping, shared_dir) = (overlapping(names), Arc::from(dir));
         let keys: Vec<_> = names.iter().map(|name| name.index_key(dir)).collect();
-        for (&name, (key, response)) in names.iter().zip(get_all(store, &keys)) {
-            let index = decode(key, response, |bytes| {
+        for ((&name, key), read) in names.iter().zip(&keys).zip(get_all(store, &keys)) {
+            let index = read.decode(|bytes| {
                 Ok((SegmentIndex::decode(&bytes, name)?, BackupNote::decode(&bytes, name).ok()))
             });
             if !matches!(index, Err(ArchiveError::Store { source: StoreError::NotFound, .. })) {
@@ -155,35 +153,35 @@ fn rebuild(
     dir: &str,
     name: SegmentName,
 ) -> Result<SegmentIndex, ArchiveError> {
+    let key = name.dir(dir);
     // Listed once, because an upload in progress grows.
-    let numbers = part_numbers(&list(store, &name.dir(dir))?);
-    let index = index_of_parts(store, dir, name, &numbers)?;
-    if index.lost().next().is_none() {
-        return Ok(index);
-    }
+    let numbers = part_numbers(&list(store, &key)?);
 
-    for _ in 1..READS_OF_A_LOSS {
-        if index_of_parts(store, dir, name, &numbers)? != index {
-            let source = StoreError::Failed("two reads of its parts differ".to_owned());
-            return Err(ArchiveError::Store { key: name.dir(dir), source });
-        }
-    }
-    Ok(index)
+    let read = async || index_of_parts(store, dir, name, &numbers).await;
+    let index = block_on(read_repeatedly(&key, read));
+    index.map_err(|source| ArchiveError::Store { key, source })
 }
 
-fn index_of_parts(
+async fn index_of_parts(
     store: &dyn ObjectStore,
     dir: &str,
     name: SegmentName,
     numbers: &[u32],
-) -> Result<SegmentIndex, ArchiveError> {
+) -> Result<SegmentIndex, StoreError> {
     let mut rebuild = IndexRebuild::new(name, BLOCK_BYTES);
     let mut outcomes = Outcomes::until(name.end_offset);
     for &number in numbers {
-        let key = name.part_key(dir, number);
-        let mut part = Part::new(number, wait(&key, store.get(&key, None))?);
+        let bytes = match store.get(&name.part_key(dir, number), None).await {
+            // A running cluster deletes an interrupted upload once it has replaced it.
+            Err(StoreError::NotFound) => {
+                return Err(StoreError::Failed("it is being deleted; try again".to_owned()));
+            }
+            read => read?,
+        };
+        let mut part = Part::new(number, bytes);
         while rebuild.step(&mut part, &mut outcomes) {}
     }
+
     let index = rebuild.finish(&mut outcomes);
     Ok(SegmentIndex { aborted: outcomes.finish(), ..index })
 }

@@ -23,6 +23,7 @@ mod rebuild;
 mod segment;
 mod state;
 mod store;
+mod valid_read;
 
 pub use backup::{BackupNote, GenerationName};
 pub use catalog::{
@@ -44,3 +45,4 @@ pub use rebuild::{IndexRebuild, Part, part_numbers};
 pub use segment::{RemoteSegment, SegmentName};
 pub use state::{RemoteChange, RemoteLog, RemoteUpdate};
 pub use store::{ObjectStore, Response, StoreError};
+pub use valid_read::{read_repeatedly, read_until_valid};

@@ -4,21 +4,31 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 use super::*;
 
-/// Has the contents `before` until one object has been read a number of times, and then `after`.
+/// Has the contents `passing` for some reads of one object, and else `lasting`.
 #[derive(Debug)]
 struct Changing {
-    before: Bucket,
-    after: Bucket,
+    passing: Bucket,
+    lasting: Bucket,
     key: String,
-    reads_before: usize,
+    passing_reads: Range<usize>,
     reads: AtomicUsize,
 }
 
 impl Changing {
+    fn new(passing: &Bucket, lasting: &Bucket, key: &str, reads: Range<usize>) -> Arc<Changing> {
+        Arc::new(Changing {
+            passing: passing.clone(),
+            lasting: lasting.clone(),
+            key: key.to_owned(),
+            passing_reads: reads,
+            reads: AtomicUsize::new(0),
+        })
+    }
+
     fn now(&self) -> &Bucket {
-        match self.reads.load(Ordering::Relaxed) < self.reads_before {
-            true => &self.before,
-            false => &self.after,
+        match self.passing_reads.contains(&self.reads.load(Ordering::Relaxed)) {
+            true => &self.passing,
+            false => &self.lasting,
         }
     }
 }
@@ -47,36 +57,88 @@ impl ObjectStore for Changing {
     }
 }
 
+impl Bucket {
+    fn flipped(&self, key: &str, position: usize) -> Bucket {
+        let mut bytes = self.0[key].to_vec();
+        bytes[position] ^= 1;
+
+        let mut bucket = self.clone();
+        bucket.0.insert(key.to_owned(), bytes.into());
+        bucket
+    }
+}
+
 /// Two uploads, of which the one of offsets 2 to 4 has no index.
 fn unindexed() -> Bucket {
     Bucket::of("..|...").without(&[1], &[])
 }
 
-/// The end of a restore from a store that is `before` for some reads of offset 3, and then whole.
-/// An error says whether it is a loss.
-fn end_offset(before: &Bucket, reads_before: usize) -> Result<i64, bool> {
-    let (before, after) = (before.clone(), unindexed());
-    let key = after.keys(".log")[3].clone();
-    let store = Changing { before, after, key, reads_before, reads: AtomicUsize::new(0) };
+/// The batches of a restore that may skip records. An error says whether it is a loss.
+fn restored(store: Arc<Changing>) -> Result<Vec<Bytes>, bool> {
+    let mut target = Vec::new();
+    restore(store, &mut target, true).map_err(|error| error.is_data_loss())?;
+    Ok(target)
+}
 
-    let archive = Archive::open(Arc::new(store), "c").unwrap();
-    let partitions = archive.partitions(&archive.catalog.topics[0], &BTreeMap::new());
-    partitions.map(|it| it[0].end_offset).map_err(|error| error.is_data_loss())
+/// The number of batches from a store that is `passing` for some reads of offset 3, and else whole.
+fn count(passing: &Bucket, reads: Range<usize>) -> Result<usize, bool> {
+    let lasting = unindexed();
+    let key = &lasting.keys(".log")[3];
+    restored(Changing::new(passing, &lasting, key, reads)).map(|it| it.len())
+}
+
+/// Restores once for each byte of each object, with a bit flipped in these of the object's reads.
+fn with_each_flip(bucket: &Bucket, reads: Range<usize>) -> Vec<Result<Vec<Bytes>, bool>> {
+    let mut outcomes = Vec::new();
+    for (key, bytes) in &bucket.0 {
+        for position in 0..bytes.len() {
+            let corrupt = bucket.flipped(key, position);
+            outcomes.push(restored(Changing::new(&corrupt, bucket, key, reads.clone())));
+        }
+    }
+    outcomes
 }
 
 #[test]
-fn an_upload_without_an_index_is_not_cut_short_by_a_corrupted_response() {
-    let mut corrupt = unindexed();
-    let key = corrupt.keys(".log")[3].clone();
-    let mut bytes = corrupt.0[&key].to_vec();
-    *bytes.last_mut().unwrap() ^= 1;
-    corrupt.0.insert(key, bytes.into());
+fn corrupted_responses_cost_no_record_of_an_indexed_upload() {
+    let mut backup = Bucket::default();
+    backup.add_generation(1, "..|...", true);
 
-    assert_eq!([0, 1, 2].map(|flips| end_offset(&corrupt, flips)), [Ok(5), Err(false), Err(false)]);
-    assert_eq!(end_offset(&corrupt, usize::MAX), Ok(3), "a corrupt part ends the upload");
+    for bucket in [Bucket::of("..|..."), backup] {
+        for reads in [0..1, 0..2, 1..2, 1..3, 2..3] {
+            for outcome in with_each_flip(&bucket, reads.clone()) {
+                assert_eq!(outcome, Ok(batches(".....")), "flips in the reads {reads:?}");
+            }
+        }
+    }
+}
+
+#[test]
+fn corrupted_responses_at_worst_stop_the_restore_of_an_upload_without_an_index() {
+    let allowed = [Ok(batches(".....")), Err(false)];
+
+    for reads in [0..1, 0..2, 1..2, 2..3, 3..4] {
+        for outcome in with_each_flip(&unindexed(), reads.clone()) {
+            assert!(allowed.contains(&outcome), "flips in the reads {reads:?}: {outcome:?}");
+        }
+    }
+}
+
+#[test]
+fn a_corrupt_part_ends_an_upload_without_an_index() {
+    let whole = unindexed();
+    let key = &whole.keys(".log")[3];
+    let corrupt = whole.flipped(key, whole.0[key].len() - 1);
+
+    assert_eq!(count(&corrupt, 0..usize::MAX), Ok(3));
 }
 
 #[test]
 fn an_upload_that_grows_between_its_reads_is_restored_as_it_was_listed() {
-    assert_eq!(end_offset(&unindexed().without(&[], &[4]), 1), Ok(4));
+    assert_eq!(count(&unindexed().without(&[], &[4]), 0..1), Ok(4));
+}
+
+#[test]
+fn an_upload_that_is_deleted_between_its_reads_is_not_reported_as_a_loss() {
+    assert_eq!(count(&unindexed().without(&[], &[2, 3, 4]), 1..usize::MAX), Err(false));
 }

@@ -1,15 +1,16 @@
 //! Tells an object that is corrupt in the store from one that the network has corrupted.
 
 use bytes::Bytes;
-use remote_log::StoreError;
+
+use crate::store::StoreError;
 
 /// A corrupt object has lasting consequences, and two reads of a small one may get the same flipped
 /// bit by chance.
-pub(crate) const READS_MAX: usize = 3;
+const READS_MAX: usize = 3;
 
 /// Reads until `decode` accepts the bytes. `None` if the object is missing, or if all reads return
 /// the same invalid bytes.
-pub(crate) async fn read_until_valid<T, F: Future<Output = Result<Bytes, StoreError>>>(
+pub async fn read_until_valid<T, F: Future<Output = Result<Bytes, StoreError>>>(
     key: &str,
     read: impl Fn() -> F,
     decode: impl Fn(Bytes) -> Option<T>,
@@ -33,6 +34,21 @@ pub(crate) async fn read_until_valid<T, F: Future<Output = Result<Bytes, StoreEr
         true => Ok(None),
         false => Err(StoreError::Failed(format!("two reads of {key} returned different bytes"))),
     }
+}
+
+/// For what no checksum covers, such as the end of an upload without an index. Fails unless all
+/// reads of the objects below `dir` give the same result.
+pub async fn read_repeatedly<T: PartialEq>(
+    dir: &str,
+    read: impl AsyncFn() -> Result<T, StoreError>,
+) -> Result<T, StoreError> {
+    let first = read().await?;
+    for _ in 1..READS_MAX {
+        if read().await? != first {
+            return Err(StoreError::Failed(format!("two reads of {dir} differ")));
+        }
+    }
+    Ok(first)
 }
 
 #[cfg(test)]
