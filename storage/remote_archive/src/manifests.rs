@@ -50,7 +50,8 @@ impl Manifests {
         Ok(all)
     }
 
-    fn fetch(&self, name: ManifestName) -> Result<Manifest, ArchiveError> {
+    /// Reads the manifest of a restore point from the store.
+    pub fn fetch(&self, name: ManifestName) -> Result<Manifest, ArchiveError> {
         let key = name.key(Layout(&self.directory));
         decode(&*self.store, &key, |bytes| Manifest::decode(&bytes))
     }

@@ -20,6 +20,7 @@ use crate::outcomes::Outcomes;
 use crate::points::PointStore;
 use crate::rebuild::{IndexRebuild, Part};
 use crate::segment::SegmentName;
+use crate::valid_read::once_all_agree;
 
 /// The size of the blocks of a rebuilt index.
 const BLOCK_BYTES: usize = 1 << 20;
@@ -152,7 +153,7 @@ async fn read_index<S: PointStore>(
     let mut rebuild = IndexRebuild::new(name, BLOCK_BYTES);
     let mut outcomes = Outcomes::until(name.end_offset);
     let mut number = 0;
-    while let Some(bytes) = store.read(&name.part_key(dir, number), None, Some).await? {
+    while let Some(bytes) = store.read(&name.part_key(dir, number), None, once_all_agree()).await? {
         let mut part = Part::new(number, bytes);
         while rebuild.step(&mut part, &mut outcomes) {
             store.pause().await;

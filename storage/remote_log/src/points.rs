@@ -41,7 +41,7 @@ pub trait PointStore {
     /// Lists a partition's directory for [`Holdings::parse`].
     fn holdings(&self, dir: String) -> impl Future<Output = Result<Holdings, Self::Error>>;
 
-    /// Reads and decodes an object of an upload, or a range of it.
+    /// Reads and decodes an object of an upload, or a range of it, with [`crate::read_until_valid`].
     fn read<T>(
         &self,
         key: &str,

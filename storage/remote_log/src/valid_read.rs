@@ -1,5 +1,7 @@
 //! Tells an object that is corrupt in the store from one that the network has corrupted.
 
+use std::cell::RefCell;
+
 use bytes::Bytes;
 
 use crate::store::StoreError;
@@ -33,6 +35,19 @@ pub async fn read_until_valid<T, F: Future<Output = Result<Bytes, StoreError>>>(
     match are_all_equal {
         true => Ok(None),
         false => Err(StoreError::Failed(format!("two reads of {key} returned different bytes"))),
+    }
+}
+
+/// A `decode` of [`read_until_valid`] for an object without a checksum. All reads must return the
+/// same bytes.
+pub(crate) fn once_all_agree() -> impl Fn(Bytes) -> Option<Bytes> {
+    let responses = RefCell::new(Vec::new());
+    move |bytes: Bytes| {
+        let mut responses = responses.borrow_mut();
+        responses.push(bytes.clone());
+
+        let agreeing = responses.iter().filter(|it| **it == bytes).count();
+        (agreeing == READS_MAX).then_some(bytes)
     }
 }
 

@@ -6,7 +6,7 @@ use super::*;
 
 impl Bucket {
     /// Adds a point whose last batch has this epoch and kind. Returns the point's directory.
-    fn add_point(&mut self, time_ms: i64, end: i64, epoch: i32, kind: char) -> String {
+    pub(super) fn add_point(&mut self, time_ms: i64, end: i64, epoch: i32, kind: char) -> String {
         *self = self.clone().with_point(time_ms, &[[0, end, end]]);
         let key = self.keys("/manifest").pop().unwrap();
         let mut manifest = Manifest::decode(&self.0[&key]).unwrap();
@@ -18,7 +18,7 @@ impl Bucket {
     }
 
     /// Adds a generation of one upload, whose batches have the leader epochs `epochs`.
-    fn add_history(&mut self, number: u64, log: &str, epochs: &[i32]) -> String {
+    pub(super) fn add_history(&mut self, number: u64, log: &str, epochs: &[i32]) -> String {
         let generation = GenerationName { number, leader_epoch: 0, id: 0 };
         let dir = generation.dir(&Layout("c").partition(TOPIC, 0));
         let leader_epoch = *epochs.last().unwrap();
@@ -59,7 +59,7 @@ impl Bucket {
 }
 
 /// A bucket with only the catalog of topics.
-fn empty() -> Bucket {
+pub(super) fn empty() -> Bucket {
     Bucket::of(".").without(&[0], &[0])
 }
 

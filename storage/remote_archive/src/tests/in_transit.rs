@@ -87,16 +87,16 @@ fn count(passing: &Bucket, reads: Range<usize>) -> Result<usize, bool> {
     restored(Changing::new(passing, &lasting, key, reads)).map(|it| it.len())
 }
 
-/// Restores once for each byte of each object, with a bit flipped in these of the object's reads.
-fn with_each_flip(bucket: &Bucket, reads: Range<usize>) -> Vec<Result<Vec<Bytes>, bool>> {
-    let mut outcomes = Vec::new();
+/// A store for each byte of each object, which flips a bit of it in these of the object's reads.
+fn with_each_flip(bucket: &Bucket, reads: &Range<usize>) -> Vec<Arc<Changing>> {
+    let mut stores = Vec::new();
     for (key, bytes) in &bucket.0 {
         for position in 0..bytes.len() {
             let corrupt = bucket.flipped(key, position);
-            outcomes.push(restored(Changing::new(&corrupt, bucket, key, reads.clone())));
+            stores.push(Changing::new(&corrupt, bucket, key, reads.clone()));
         }
     }
-    outcomes
+    stores
 }
 
 #[test]
@@ -106,8 +106,8 @@ fn corrupted_responses_cost_no_record_of_an_indexed_upload() {
 
     for bucket in [Bucket::of("..|..."), backup] {
         for reads in [0..1, 0..2, 1..2, 1..3, 2..3] {
-            for outcome in with_each_flip(&bucket, reads.clone()) {
-                assert_eq!(outcome, Ok(batches(".....")), "flips in the reads {reads:?}");
+            for store in with_each_flip(&bucket, &reads) {
+                assert_eq!(restored(store), Ok(batches(".....")), "flips in the reads {reads:?}");
             }
         }
     }
@@ -118,7 +118,35 @@ fn corrupted_responses_at_worst_stop_the_restore_of_an_upload_without_an_index()
     let allowed = [Ok(batches(".....")), Err(false)];
 
     for reads in [0..1, 0..2, 1..2, 2..3, 3..4] {
-        for outcome in with_each_flip(&unindexed(), reads.clone()) {
+        for store in with_each_flip(&unindexed(), &reads) {
+            let outcome = restored(store);
+            assert!(allowed.contains(&outcome), "flips in the reads {reads:?}: {outcome:?}");
+        }
+    }
+}
+
+#[test]
+fn corrupted_responses_do_not_change_which_points_are_complete() {
+    let mut bucket = forks::empty();
+    let generation = bucket.add_history(1, "....", &[0, 0, 1001, 1001]);
+    let tier = Layout("c").partition(TOPIC, 0);
+    let in_tier = |(key, bytes): (String, Bytes)| (key.replace(&generation, &tier), bytes);
+    let mut bucket = Bucket(bucket.0.into_iter().map(in_tier).collect());
+    bucket.0.insert(bucket.keys("index").remove(0), "corrupt".into());
+    bucket.add_point(10, 2, 0, '.');
+    bucket.add_point(20, 3, 0, '.');
+    bucket.add_point(30, 4, 1001, '.');
+    let allowed = [Ok(vec![true, false, true]), Err(false)];
+
+    let verdicts = |store| {
+        let points = Archive::open(store, "c").and_then(|it| it.manifests.points());
+        let points = points.map_err(|error| error.is_data_loss())?;
+        Ok(Vec::from_iter(points.iter().map(CheckedPoint::is_complete)))
+    };
+    assert_eq!(verdicts(Arc::new(bucket.clone())), allowed[0]);
+    for reads in [0..1, 0..2, 1..2, 3..4] {
+        for store in with_each_flip(&bucket, &reads) {
+            let outcome = verdicts(store);
             assert!(allowed.contains(&outcome), "flips in the reads {reads:?}: {outcome:?}");
         }
     }

@@ -49,7 +49,8 @@ impl PointStore for Store {
         let dir = Layout("c").partition(TOPIC, 0);
         let Some(bytes) = self.contents.get(&key[dir.len() + 1..]) else { return Ok(None) };
         let range = range.map_or(0..bytes.len(), |it| it.start as usize..it.end as usize);
-        Ok(decode(bytes.slice(range)))
+        let read = || std::future::ready(Ok(bytes.slice(range.clone())));
+        crate::read_until_valid(key, read, decode).await.or(Err(()))
     }
 }
 

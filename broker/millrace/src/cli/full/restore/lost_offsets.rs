@@ -10,8 +10,8 @@ use std::error::Error;
 use std::sync::Arc;
 
 use client::{Client, ClientError, CopiedOffset, Copies, Partitions, TopicOffsets};
-use remote_archive::Archive;
-use remote_log::{Layout, Manifest, ObjectStore, decode_object};
+use remote_archive::{Archive, ArchiveError};
+use remote_log::Manifest;
 use remote_store::SideStore;
 use serde_json::{Value, json};
 
@@ -104,7 +104,7 @@ impl LostOffsets {
         if Some(&archive.catalog.cluster_id) != own.as_ref() {
             return Err("--lost-offsets restores only into the cluster that wrote them".into());
         }
-        let manifest = read_point(store, &archive, selection.until)?;
+        let manifest = read_point(&archive, selection.until)?;
         let topics = client.topics()?.into_iter();
         let names = BTreeMap::from_iter(topics.map(|it| (*it.id.as_bytes(), it.name)));
         let (partitions, mut offsets) = (self.lost_offsets.as_deref().unwrap_or(&[]), Vec::new());
@@ -188,17 +188,17 @@ fn ask(client: &mut Client, restored: &[i32]) -> Result<Option<Value>, Box<dyn E
     }
 }
 
-fn read_point(
-    store: &SideStore,
-    archive: &Archive,
-    until: Option<i64>,
-) -> Result<Manifest, Box<dyn Error>> {
+fn read_point(archive: &Archive, until: Option<i64>) -> Result<Manifest, Box<dyn Error>> {
     let name = archive.manifests.names.iter().rfind(|it| Some(it.time_ms) <= until);
     let name = name.ok_or("the store has no restore point before --until")?;
     cli::note(&format!("groups continue at the restore point {}", cli::show_time(name.time_ms)));
-    let bytes = store.wait(store.get(&name.key(Layout(archive.directory())), None))?;
-    decode_object(&bytes)
-        .map_err(|_| "that restore point is corrupt; give an earlier --until".into())
+
+    match archive.manifests.fetch(*name) {
+        Err(ArchiveError::Corrupt { .. }) => {
+            Err("that restore point is corrupt; give an earlier --until".into())
+        }
+        read => Ok(read?),
+    }
 }
 
 /// A group that has committed since the loss may have jumped to the end, so it goes back too.
