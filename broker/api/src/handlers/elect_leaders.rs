@@ -94,14 +94,25 @@ pub async fn handle(ctx: RequestContext, request: ElectLeadersRequest) -> ElectL
         let message = format!("Unknown election type {kind}");
         return reject(&request, ctx.version(), ErrorCode::InvalidRequest, &message);
     }
+
+    let limit = Duration::from_millis(u64::try_from(timeout_ms).unwrap_or(0));
+    let limit = limit.clamp(WAIT_MIN, WAIT_MAX);
+
+    // Clients do not retry ELECTION_NOT_NEEDED, so it should not come from a stale image. But a
+    // leadership transfer needs no commit, and is also tried without a metadata leader.
+    if kind == PREFERRED {
+        cluster.try_refresh_image(limit).await;
+    } else if let Err(error) = cluster.refresh_image().await {
+        return reject(&request, ctx.version(), error.code(), &error.to_string());
+    }
+
     let (image, asks_all) = (cluster.image(), request.topic_partitions.is_none());
     let plan = compute(move || match &request.topic_partitions {
         Some(topics) => topics.iter().map(|topic| named(&image, topic, kind)).collect(),
         None => image.topics().map(|topic| whole(&image, topic, kind)).collect(),
     });
     let requested: Vec<RequestedTopic> = plan.await;
-    let limit = Duration::from_millis(u64::try_from(timeout_ms).unwrap_or(0));
-    let limit = limit.clamp(WAIT_MIN, WAIT_MAX);
+
     elect_uncleanly(&cluster, &requested, limit).await;
     elect(&cluster, &requested, limit).await;
     let image = cluster.image();

@@ -69,9 +69,15 @@ async fn unregister(
         Ok(cluster) => cluster,
         Err(denied) => return (denied.code().code(), denied.wire_message()),
     };
+
+    // The check reads this shard's image, and clients do not retry its errors.
+    if let Err(error) = cluster.refresh_image().await {
+        return (error.code().code(), Some(error.to_string().into()));
+    }
     if let Err((code, message)) = check(&cluster.image()) {
         return (code, Some(message.into()));
     }
+
     let outcome = cluster
         .shard()
         .on(METADATA_SHARD, move |there| async move {

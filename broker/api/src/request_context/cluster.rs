@@ -2,10 +2,12 @@
 
 use std::rc::Rc;
 use std::sync::Arc;
+use std::time::Duration;
 
 use cluster::{Change, ChangeError, MaintenanceError, QuorumReport};
 use context::Sharded;
 use metadata::{Image, METADATA_SHARD, NodeId};
+use runtime::time::timeout;
 use security::{Operation, Resource, ResourceType, SecurityImage, SecurityRecord};
 
 use super::{Authorized, CommitError, Denied, RequestContext};
@@ -72,12 +74,26 @@ impl Cluster<'_> {
 
     /// Waits until this shard's image has every change that was committed before the call.
     pub async fn refresh_image(&self) -> Result<(), CommitError> {
-        self.change_metadata(|_| Change { records: Vec::new(), response: () }).await?;
+        self.apply_committed().await?;
+        self.publish_image().await;
+        Ok(())
+    }
+
+    /// Like [`Cluster::refresh_image`], but gives up on the metadata leader after `limit`.
+    pub async fn try_refresh_image(&self, limit: Duration) {
+        let _ = timeout(limit, self.apply_committed()).await;
+        self.publish_image().await;
+    }
+
+    async fn apply_committed(&self) -> Result<(), CommitError> {
+        self.change_metadata(|_| Change { records: Vec::new(), response: () }).await
+    }
+
+    async fn publish_image(&self) {
         let publish = |there: Rc<ApiShard>| async move {
             there.cluster.metadata_writer.publish_metadata().await
         };
         self.0.shard.on(METADATA_SHARD, publish).await;
-        Ok(())
     }
 
     /// The services of this shard.

@@ -265,4 +265,6 @@ mod planned_work_tests;
 #[cfg(test)]
 mod polling_tests;
 #[cfg(test)]
+mod stale_node_tests;
+#[cfg(test)]
 mod tests;
