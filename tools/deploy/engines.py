@@ -13,7 +13,7 @@ SANDBOX_IMAGE = "docker.io/library/sandbox:1"
 def hide_host_state() -> None:
     """Engines write to these directories whatever their options are."""
     overlay_system_directories()
-    sh("mount -t tmpfs opt /opt; mount -t tmpfs shm /dev/shm")
+    sh("mount -t tmpfs shm /dev/shm")
 
 
 def is_installed(program: str) -> bool:

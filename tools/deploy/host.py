@@ -35,7 +35,7 @@ def sh(script: str, *arguments: Word) -> str:
 
 def overlay_system_directories() -> None:
     sh("mkdir layers; mount -t tmpfs layers layers")
-    for name in ("usr", "etc", "var"):
+    for name in ("usr", "etc", "var", "opt"):
         script = "mkdir $2 $2.work; mount -t overlay -o lowerdir=$1,upperdir=$2,workdir=$2.work overlay $1"
         sh(script, f"/{name}", WORK / "layers" / name)
 
