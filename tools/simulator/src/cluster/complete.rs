@@ -103,7 +103,11 @@ fn defect(cluster: &Cluster, partition: &Partition, node: usize, extent: Extent)
         return Some(format!("has the corrupt segment {}", path.display()));
     }
     let end = match extent {
-        Extent::Flushed => stored.values.last_key_value().map_or(0, |(offset, _)| *offset),
+        // A snapshot cuts segments between two batches, so they look valid.
+        Extent::Flushed => {
+            let last = stored.values.last_key_value().map_or(0, |(offset, _)| *offset);
+            last.max(cluster.lasting.end_before_snapshot(at, node))
+        }
         Extent::All => i64::MAX,
     };
     let kind = TopicKind::of(&at.0);

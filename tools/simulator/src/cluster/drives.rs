@@ -10,6 +10,7 @@ use super::features::Feature;
 use super::liveness::{self, view};
 use super::plan::Plan;
 use super::progress::{self, Trouble};
+use super::stored::Stored;
 use super::{Cluster, TopicPartition, faults, isr, lost_runs};
 use crate::shared::{text, topic_name};
 use protocol::messages::AlterReplicaLogDirsRequest;
@@ -211,9 +212,14 @@ pub async fn put_a_drive_back(cluster: &Rc<Cluster>) -> Result<(), String> {
     progress::check(cluster, &Trouble::default()).await;
     sleep(Duration::from_millis(cluster.below(3_000))).await;
     crash(cluster, index).await;
+
+    for at in cluster.partitions.borrow().iter() {
+        let end = Stored::read(node, at).values.last_key_value().map_or(0, |(last, _)| last + 1);
+        cluster.lasting.note_snapshot(at, index, end);
+    }
     node.with_disk(|disk| disk.restore(dir, &snapshot)).expect("the drive is mounted");
-    cluster.partitions.borrow().iter().for_each(|at| cluster.lasting.note_corrupt(at, index));
     cluster.mark("a drive was put back to a snapshot");
+
     faults::restart_stopped(cluster).await;
     liveness::wait_for_leaders(cluster).await?;
     wait_until_redundant(cluster, index).await?;

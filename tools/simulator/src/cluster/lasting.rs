@@ -29,6 +29,8 @@ pub struct Lasting {
     /// The replicas that have started without their drive amid extents, until their partition is
     /// seen to accept a write.
     lost_runs: Replicas,
+    /// Where the segments of replicas ended before their drive was put back to a snapshot.
+    ends_before_snapshot: RefCell<BTreeMap<(TopicPartition, usize), i64>>,
     /// Partitions whose only replica has had read errors, with the time at which those ended.
     unreadable: RefCell<BTreeMap<TopicPartition, Option<Instant>>>,
 }
@@ -36,6 +38,17 @@ pub struct Lasting {
 impl Lasting {
     pub fn note_corrupt(&self, at: &TopicPartition, node: usize) {
         self.corrupt.borrow_mut().insert((at.clone(), node));
+    }
+
+    /// Notes a replica whose drive is about to be put back to a snapshot.
+    pub fn note_snapshot(&self, at: &TopicPartition, node: usize, end: i64) {
+        self.note_corrupt(at, node);
+        self.ends_before_snapshot.borrow_mut().insert((at.clone(), node), end);
+    }
+
+    /// The end that the replica's segments must reach again; 0 if its drive was not put back.
+    pub fn end_before_snapshot(&self, at: &TopicPartition, node: usize) -> i64 {
+        self.ends_before_snapshot.borrow().get(&(at.clone(), node)).copied().unwrap_or(0)
     }
 
     /// Sets the replicas whose drive is out on a node that is otherwise healthy.
