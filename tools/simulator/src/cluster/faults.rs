@@ -250,7 +250,7 @@ async fn begin(cluster: &Rc<Cluster>, kind: Fault, index: usize) -> Option<After
         Fault::WalFlip => return flip_in_wal(cluster, index).await,
         Fault::SegmentFlip => {
             let partitions = cluster.partitions.borrow().clone();
-            let inject = || flip_in_segments(cluster, node);
+            let inject = || flip_in_segments(cluster, index);
             return corrupt_batches::record(cluster, index, &partitions, inject);
         }
         Fault::Clock => {
@@ -416,8 +416,8 @@ async fn flip_in_wal(cluster: &Cluster, index: usize) -> Option<After> {
     Some(After::Flipped(index, flip, path))
 }
 
-fn flip_in_segments(cluster: &Cluster, node: &NodeHandle) -> Option<After> {
-    let below = |bound| cluster.below(bound);
+fn flip_in_segments(cluster: &Cluster, index: usize) -> Option<After> {
+    let (node, below) = (&cluster.nodes[index], |bound| cluster.below(bound));
     let flips = (0..1 + below(3)).filter_map(|_| corruption::flip_a_batch(node, &below));
     // A reassignment gives up records that are corrupt on all its sources, then deletes the
     // sources. A move between drives copies a flipped bit to a file in which it is never undone.
@@ -433,8 +433,12 @@ fn flip_in_segments(cluster: &Cluster, node: &NodeHandle) -> Option<After> {
         cluster.mark("no segment to corrupt");
         return None;
     }
+
     cluster.mark("a bit flipped in a segment");
     cluster.set_corrupted(true);
+    for (at, before) in movable.iter().zip(&before) {
+        cluster.last_copies.hide(cluster, index, at, before);
+    }
     Some(After::Segments(flips))
 }
 
@@ -457,6 +461,7 @@ async fn end(cluster: &Cluster, after: After) {
         After::Segments(flips) => {
             flips.into_iter().rev().for_each(BitFlip::undo);
             cluster.set_corrupted(false);
+            cluster.last_copies.reveal();
         }
         After::Paused(index) => cluster.nodes[index].resume(),
         After::Sick(index) => {

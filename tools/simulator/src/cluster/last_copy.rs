@@ -5,7 +5,7 @@
 //! segment or a WAL file of any node, in strays and spill logs too. A file is gone once it is renamed
 //! for deletion. What faults destroy is not reported.
 
-use super::stored::Stored;
+use super::stored::{self, Stored};
 use super::topic_kind::TopicKind;
 use super::{Cluster, TopicPartition};
 use bytes::Bytes;
@@ -52,6 +52,8 @@ pub struct LastCopies {
     bytes_max: Cell<usize>,
     /// The batches that the operation in progress destroys, with their files.
     threatened: RefCell<Vec<(Rc<Watched>, PathBuf)>>,
+    /// The partition, node and base offset of each batch that [`LastCopies::hide`] was told of.
+    hidden: RefCell<BTreeSet<(TopicPartition, usize, i64)>>,
 }
 
 impl LastCopies {
@@ -79,6 +81,28 @@ impl LastCopies {
     /// Stops watching the partitions of which a fault has destroyed every replica.
     pub fn forget(&self, is_lost: impl Fn(&TopicPartition) -> bool) {
         self.by_fingerprint.borrow_mut().retain(|_, batch| !is_lost(&batch.at));
+    }
+
+    /// Notes the batches in which a bit has just flipped on `node`, if their partition is being
+    /// reassigned. That may have copied or read them already, so they still count as copies.
+    pub fn hide(&self, cluster: &Cluster, node: usize, at: &TopicPartition, before: &Stored) {
+        if cluster.is_reassigning(node, at) {
+            let after = Stored::read(&cluster.nodes[node], at);
+            let flipped = before.batches.difference(&after.batches);
+            self.hidden.borrow_mut().extend(flipped.map(|offset| (at.clone(), node, *offset)));
+        }
+    }
+
+    /// Notes that the flipped bits are restored.
+    pub fn reveal(&self) {
+        self.hidden.take();
+    }
+
+    fn is_hidden(&self, cluster: &Cluster, batch: &Watched) -> bool {
+        self.hidden.borrow().iter().any(|(at, node, offset)| {
+            (at, *offset) == (&batch.at, batch.base_offset)
+                && !stored::segments(&cluster.nodes[*node], at).is_empty()
+        })
     }
 
     /// Notes the batches of a file or an object that lose bytes in `range`.
@@ -116,6 +140,7 @@ impl LastCopies {
             retain_missing(cluster, pattern, &mut threatened);
         }
         threatened.retain(|(batch, path)| !(is_wal(path) && may_be_damaged(cluster, batch)));
+        threatened.retain(|(batch, _)| !cluster.last_copies.is_hidden(cluster, batch));
         if let Some((batch, path)) = threatened.first() {
             let (at, offset, path) = (&batch.at, batch.base_offset, path.display());
             cluster.violation(format!(

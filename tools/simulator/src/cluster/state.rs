@@ -246,6 +246,14 @@ impl Cluster {
         node.map_or(0, |node| node.metrics.shards.iter().map(|shard| counter(shard)).sum())
     }
 
+    /// Whether the node knows of a reassignment of the partition that is in progress.
+    pub fn is_reassigning(&self, index: usize, (topic, partition): &TopicPartition) -> bool {
+        let node = self.incarnations.borrow()[index].clone();
+        let Some(image) = node.and_then(|node| node.metrics.image()) else { return false };
+        let located = image.topic(topic).and_then(|topic| image.locate(topic, *partition));
+        located.is_some_and(|(id, _)| image.reassignment_of(id).is_some())
+    }
+
     pub(super) fn is_ready(&self, index: usize) -> bool {
         self.incarnations.borrow()[index].as_ref().is_some_and(|incarnation| incarnation.is_ready())
     }
