@@ -3,8 +3,9 @@
 //! Lives on: every shard, in one task that sleeps while nothing is corrupt. Nothing is stored: after a
 //! restart, a reader or the scrubber finds the corruption again.
 //!
-//! A segment is read once more before it is reported, and whenever the log start offset moves. A read
-//! error may have passed, or the corrupt batch may have been deleted.
+//! A segment is read once more before it is reported, and whenever the log is trimmed or compacted. A
+//! read error may have passed, or the corrupt batch may have been deleted. Compaction then resumes
+//! with a segment that is valid.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -26,13 +27,16 @@ use crate::repair::Repairer;
 const ROUND_INTERVAL: Duration = Duration::from_secs(1);
 const PROBLEM_KIND: &str = "corrupt-records";
 
+/// A log's start offset, rewrites and compacted end.
+type Version = (i64, u64, i64);
+
 /// A partition with a segment that has failed a read.
 #[derive(Clone)]
 struct Suspect {
     /// The base offset of the first such segment.
     base_offset: i64,
-    /// Its name, and the log's start offset and rewrites when the corruption was confirmed.
-    reported: Option<(String, (i64, u64))>,
+    /// Its name, and the log's version when the corruption was confirmed.
+    reported: Option<(String, Version)>,
 }
 
 /// Follows the corrupt segments of a shard.
@@ -90,7 +94,7 @@ impl CorruptionMonitor {
         }
 
         let summary = partition.log_summary();
-        let version = (summary.start_offset, summary.rewrites);
+        let version = (summary.start_offset, summary.rewrites, summary.compacted_end);
         if suspect.reported.is_some_and(|(_, checked)| checked == version) {
             return;
         }
@@ -101,7 +105,7 @@ impl CorruptionMonitor {
         }
     }
 
-    fn report(&self, id: PartitionId, name: String, offsets: Range<i64>, version: (i64, u64)) {
+    fn report(&self, id: PartitionId, name: String, offsets: Range<i64>, version: Version) {
         let message = format!(
             "some records of {name} between offsets {} and {} are corrupt, and no replica has a \
              valid copy; restore the segment while its node is stopped, or move consumers past \
@@ -146,6 +150,7 @@ async fn first_corrupt_segment(
             Err(error) if error.corrupt_segment().is_some() => return Ok(Some(offsets)),
             verified => verified?,
         }
+        log.resume_compaction(offsets.start);
     }
     Ok(None)
 }

@@ -327,6 +327,13 @@ impl OnlineLog {
         }
     }
 
+    /// Records that all of a segment has just been found valid, in case compaction skips it.
+    pub fn resume_compaction(&self, base_offset: i64) {
+        if self.check().is_ok() {
+            self.partition.log.resume_compaction(base_offset);
+        }
+    }
+
     /// Makes the next reads open the files by their names.
     pub fn close_files(&self) {
         self.partition().log.close_files();

@@ -5,7 +5,7 @@
 //! the corruption (`corruption.rs`). Later segments are compacted among themselves, or the log
 //! would grow without bound. Their tombstones are retained, since the records they delete may
 //! precede the corruption. Normal compaction resumes when the corrupt segment is repaired
-//! (`repair.rs`) or deleted. After a restart the corruption is detected again.
+//! (`repair.rs`), deleted or found valid. After a restart the corruption is detected again.
 //!
 //! Kafka stops cleaning the whole partition instead (`LogCleanerManager`, uncleanable partitions).
 
@@ -22,6 +22,12 @@ use super::txn_index::AbortedTransaction;
 use super::txn_index_check::TxnIndexCheck;
 
 impl Log {
+    /// Ends the skipping if it is for the segment with this base offset, which the caller has found
+    /// valid. The next pass checks every segment again.
+    pub fn resume_compaction(&self, base_offset: i64) {
+        self.inner.borrow_mut().corruption.mark_repaired(base_offset);
+    }
+
     /// Returns the aborted transactions of `segments`, which end at `end_offset`, and the result
     /// of [`Log::scan_producers`].
     pub(super) async fn scan_transactions(

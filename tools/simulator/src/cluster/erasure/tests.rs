@@ -7,8 +7,10 @@ use runtime::sim::{Crash, DiskFaults};
 use runtime::time::{sleep, timeout};
 
 use super::search::{find_on_disks, stated_time, wait_until_erased};
-use super::workload::Eraser;
+use super::workload::{Eraser, KEYS_TOPIC};
 use crate::cluster::standalone::SoleNode;
+use crate::cluster::stored;
+use crate::corruption::flip_a_batch_of;
 
 fn sole_node(seed: u64) -> Rc<SoleNode> {
     SoleNode::for_test(seed, DiskFaults::default(), |plan| {
@@ -58,6 +60,37 @@ fn a_crash_anywhere_in_an_erasure_loses_no_record_and_keeps_no_erased_one() {
         assert_eq!(sole.cluster.violations.take(), Vec::<String>::new(), "operation {operation}");
     }
     assert!((50..199).contains(&crashes), "{crashes} crashes");
+}
+
+/// Has compaction meet a flipped bit before a tombstone, and restores the bit while the node runs.
+async fn erase_across_a_passing_fault(sole: Rc<SoleNode>) {
+    let (cluster, at) = (&sole.cluster, (KEYS_TOPIC.to_owned(), 0));
+    sole.start(1);
+    let mut eraser = Eraser::new(cluster).await.unwrap();
+    eraser.add_keys().await;
+    sleep(stated_time(&cluster.plan)).await;
+
+    let first = &stored::segments(&sole.node, &at)[..1];
+    let flip = flip_a_batch_of(&sole.node, first, &|bound| bound - 1).expect("it has a batch");
+    cluster.set_corrupted(true);
+    eraser.delete_a_key().await;
+    sleep(stated_time(&cluster.plan)).await;
+    flip.undo();
+    cluster.set_corrupted(false);
+    assert!(find_on_disks(cluster, &eraser.erased).is_some());
+
+    let compacted = timeout(stated_time(&cluster.plan), eraser.wait_until_compacted()).await;
+    compacted.expect("compaction resumes").unwrap();
+    wait_until_erased(cluster, &eraser.erased).await.unwrap();
+}
+
+#[test]
+fn compaction_resumes_once_a_corrupt_segment_of_a_sole_replica_is_valid_again() {
+    for seed in 1..4 {
+        let sole = sole_node(seed);
+        sole.cluster.world.run(erase_across_a_passing_fault(sole.clone()));
+        assert_eq!(sole.cluster.violations.take(), Vec::<String>::new(), "seed {seed}");
+    }
 }
 
 /// The WAL files, and the checkpoint.
